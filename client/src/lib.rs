@@ -85,6 +85,7 @@ mod groups;
 mod keys;
 mod leader;
 mod login;
+mod losses;
 mod metadata;
 mod mirrors;
 mod offsets;

@@ -237,6 +237,13 @@ groups:
           summary: "{{ $labels.instance }} has unrepaired damage or a wrong clock"
           runbook: docs/runbooks.md#ottlaintegrityproblem
 
+      - alert: OttlaDataLost
+        expr: ottla_accepted_losses > 0
+        labels: {severity: warn}
+        annotations:
+          summary: "Partitions have lost records in the last 30 days"
+          runbook: docs/runbooks.md#ottladatalost
+
       - alert: OttlaNodeNotReady
         expr: sum by (instance) (ottla_health_conditions{alert="OttlaNodeNotReady"}) > 0
         for: 5m

@@ -415,6 +415,20 @@ tests:
               summary: "stuck has unrepaired damage or a wrong clock"
               runbook: docs/runbooks.md#ottlaintegrityproblem
 
+  - name: a loss is accepted
+    interval: 1m
+    input_series:
+      - {series: 'ottla_accepted_losses{instance="controller"}', values: '0 0 1 1'}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: OttlaDataLost, exp_alerts: []}
+      - eval_time: 3m
+        alertname: OttlaDataLost
+        exp_alerts:
+          - exp_labels: {severity: warn, instance: controller}
+            exp_annotations:
+              summary: "Partitions have lost records in the last 30 days"
+              runbook: docs/runbooks.md#ottladatalost
+
   - name: nodes report health conditions
     interval: 1m
     input_series:

@@ -92,6 +92,7 @@ fn register(node: u64) -> Command {
         listeners: Default::default(),
         levels: FeatureLevels::SUPPORTED,
         previous_broker_epoch: None,
+        is_restored: false,
         previous_stream_open: false,
     })
 }

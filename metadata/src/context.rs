@@ -106,6 +106,10 @@ pub(crate) struct Context {
     pub(crate) initial_membership: Membership,
     /// The log end that this node must reach, once a survey was conclusive.
     pub(crate) catch_up_target: Mutex<Option<Option<LogId>>>,
+    /// Too few undamaged voters responded to its last survey.
+    pub(crate) lacks_reports: std::sync::atomic::AtomicBool,
+    /// How long its surveys have waited for voters that were still missing at the end.
+    pub(crate) waited_for_voters: Mutex<Duration>,
     warnings: LogLimiter,
     /// Held while this node changes the quorum's membership.
     pub(crate) changing: tokio::sync::Mutex<()>,
@@ -163,6 +167,8 @@ impl Context {
             identity,
             initial_membership: membership,
             catch_up_target: Mutex::default(),
+            lacks_reports: false.into(),
+            waited_for_voters: Mutex::default(),
             warnings: LogLimiter::default(),
             changing: tokio::sync::Mutex::default(),
             scrubbing: tokio::sync::Mutex::default(),

@@ -196,6 +196,12 @@ impl Metadata {
         self.context.slack()
     }
 
+    /// How long this node has waited in vain for other voters at its start.
+    #[must_use]
+    pub fn waited_for_voters(&self) -> Duration {
+        *self.context.waited_for_voters.lock()
+    }
+
     /// Whether this node's metadata can be trusted, updated on every change.
     #[must_use]
     pub fn standing(&self) -> watch::Receiver<Standing> {

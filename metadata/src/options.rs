@@ -22,6 +22,10 @@ pub struct MetadataOptions {
     pub incarnation_id: IncarnationId,
     /// From the clean-shutdown marker, which the node itself keeps.
     pub previous_broker_epoch: Option<BrokerEpoch>,
+    /// The result of [`is_restored`](crate::recovery::is_restored).
+    pub is_restored: bool,
+    /// How long a majority of restarted voters waits for the others, unless the metadata has the option.
+    pub election_wait_ms: u64,
     /// Where the metadata is stored.
     pub dir: MetadataDir,
     /// Whether the node has partition logs. It then never founds a cluster.

@@ -13,6 +13,7 @@ use crate::quorum::config::raft_config;
 use crate::quorum::incompatible::Incompatible;
 use crate::quorum::network::addresses::Endpoints;
 use crate::quorum::network::raft_client::Connections;
+use crate::quorum::storage::files::RESTORED;
 use crate::quorum::types::{LeaderId, Peer, TypeConfig, Vote};
 use crate::status::QuorumStatus;
 use futures::FutureExt as _;
@@ -59,14 +60,15 @@ pub(crate) async fn start(
         network: Arc::clone(&context.options.network),
         cluster_id: context.options.cluster_id.clone(),
         identity: Arc::clone(&context.identity),
+        images: context.images.clone(),
         endpoints: Arc::clone(&context.addresses.configured),
     };
     let incompatible = machine.incompatible();
     let starting = MetadataRaft::new(node_id, config, connections, log, machine);
-    let raft = context.raft_thread.run(starting).await;
+    let raft = context.raft_thread.run(Box::pin(starting)).await;
     let raft = raft.map_err(|error| MetadataError::Raft(error.to_string()))?.map_err(|error| {
         match &*incompatible.borrow() {
-            Some(why) => Evicted::Incompatible(why.to_string()).into_error(&context.options),
+            Some(why) => Evicted::from(why).into_error(&context.options),
             None => MetadataError::Raft(error.to_string()),
         }
     })?;
@@ -88,6 +90,9 @@ pub(crate) async fn start(
     }
     context.tasks.spawn(cluster_check::run(Arc::clone(context)));
     context.tasks.spawn(sync_witness(Arc::clone(context)));
+    if context.options.is_restored {
+        context.tasks.spawn(clear_restored(Arc::clone(context)));
+    }
     let observing = observe(Arc::clone(context), raft.clone(), active, incompatible);
     let apart = Arc::clone(context);
     // On Raft's thread: the metrics change with every heartbeat, and no other thread has to wake.
@@ -102,6 +107,17 @@ pub(crate) async fn start(
     context.tasks.spawn(voters::tend(Arc::clone(context)));
     context.tasks.spawn(vote_claim::run(Arc::clone(context)));
     Ok(())
+}
+
+/// Removes the mark of a restored node once its registration has recorded the consequences.
+async fn clear_restored(context: Arc<Context>) {
+    let (mut broker, dir) = (context.broker.subscribe(), context.options.dir.clone());
+    let registered = async { broker.wait_for(|status| status.epoch.is_some()).await.is_ok() };
+    if context.stop.run_until_cancelled(registered).await == Some(true)
+        && let Ok(Err(error)) = ottla_host::blocking(move || dir.remove(RESTORED)).await
+    {
+        tracing::warn!(%error, "the next start will count as a restore from a snapshot again");
+    }
 }
 
 /// Syncs the witness in the background, so that no commit waits for it.
@@ -169,10 +185,8 @@ async fn observe(
             && !context.stop.is_cancelled()
         {
             // Set before Raft stopped because of it.
-            let why = incompatible.borrow().as_ref().map(ToString::to_string);
-            context.evict(
-                why.map_or_else(|| Evicted::Failed(fatal.to_string()), Evicted::Incompatible),
-            );
+            let why = incompatible.borrow().as_ref().map(Evicted::from);
+            context.evict(why.unwrap_or_else(|| Evicted::Failed(fatal.to_string())));
             break;
         }
         let at = Instant::now();

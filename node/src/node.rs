@@ -114,17 +114,20 @@ impl Node {
         let shared = Shared::new(disk);
         let advertised = config.advertised();
         let named = config.listeners().into_iter().filter(|listener| !listener.is_default());
+        let dir = MetadataDir {
+            shared: shared.clone(),
+            path: data_dirs.first().metadata_dir(),
+            data_dir: data_dirs.first().path().to_owned(),
+        };
         let metadata = Metadata::open(MetadataOptions {
             cluster_id: config.cluster_id.clone(),
             node_id: NodeId(config.node_id),
             directory_id,
             incarnation_id: IncarnationId::random(),
             previous_broker_epoch,
-            dir: MetadataDir {
-                shared: shared.clone(),
-                path: data_dirs.first().metadata_dir(),
-                data_dir: data_dirs.first().path().to_owned(),
-            },
+            is_restored: ottla_metadata::recovery::is_restored(&dir)?,
+            election_wait_ms: config.election_wait_ms,
+            dir,
             databases,
             has_partition_logs: !data_dirs.partitions().is_empty(),
             network: Arc::clone(&network),

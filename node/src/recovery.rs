@@ -57,6 +57,14 @@ impl StoppedNode {
         Ok(())
     }
 
+    /// Records that the node's disks were restored from a snapshot.
+    ///
+    /// # Errors
+    /// The system's error.
+    pub fn mark_restored(&self) -> std::io::Result<()> {
+        recovery::mark_restored(&self.metadata)
+    }
+
     /// Restores the records that a crash left only in a journal, as the next start would.
     ///
     /// # Errors

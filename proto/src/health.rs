@@ -76,7 +76,8 @@ conditions! {
     NODE_SIDELINED: NotReady, OttlaNodeNotReady, "repair the cause; the node then returns by itself";
     LINK_DOWN: Error, OttlaLinkDown, "open the gRPC port between all nodes, in both directions";
     ADDRESS_CONFLICT: Error, OttlaMisconfigured, "give every node its own address on each listener";
-    NO_LEADER: Error, OttlaPartitionsLeaderless, "start the nodes that `ottla topic describe` lists";
+    NO_LEADER: Error, OttlaPartitionsLeaderless,
+        "start the nodes that `ottla topic describe` lists; if their data is lost, run `ottla cluster accept-loss`";
     UNDER_MIN_ISR: Error, OttlaPartitionsUnderMinIsr, "start or repair the replicas outside the ISR";
     UNDER_REPLICATED: Error, OttlaPartitionsUnderReplicated,
         "start or repair the replicas outside the ISR, and let them catch up";
@@ -90,6 +91,7 @@ conditions! {
     DISK_LOW: Warning, OttlaDiskFillsUp, "lower the retention, move partitions or enlarge the disk";
     INTEGRITY: Error, OttlaIntegrityProblem,
         "start all replicas so that they can repair it, or correct the clock; without another copy, see docs/damage.md";
+    DATA_LOST: Warning, OttlaDataLost, "write the records again from their source, if there is one; this warning ends after 30 days";
     MIRROR_FAILING: Warning, OttlaMirrorFailing, "run `ottla mirror describe`";
     BUCKET_FAILING: Warning, OttlaUploadsFailing, "run `ottla bucket status`";
     MISCONFIGURED: Warning, OttlaMisconfigured, "correct the certificate or option that the message names";
@@ -106,6 +108,17 @@ pub fn name_partitions(what: &str, names: &[String]) -> Option<String> {
 pub fn abbreviate(mut names: impl Iterator<Item = String>) -> String {
     let first = Vec::from_iter(names.by_ref().take(MAX_NAMED)).join(", ");
     first + names.next().map_or("", |_| ", …")
+}
+
+/// Describes lost offsets. A lost tail may have been longer than is known.
+#[must_use]
+pub fn name_offsets(start: u64, end: u64, is_tail: bool) -> String {
+    let known = match end.saturating_sub(start) {
+        0 => return format!("any records from offset {start} on"),
+        1 => format!("offset {start}"),
+        _ => format!("offsets {start} to {}", end - 1),
+    };
+    if is_tail { format!("{known} and any later ones") } else { known }
 }
 
 /// Lists nodes, so that an id cannot be read as a count. `None` if there are none.

@@ -61,6 +61,11 @@ pub trait Cluster: Send + Sync + 'static {
         Duration::ZERO
     }
 
+    /// How long this node has waited in vain for other voters before it registered.
+    fn waited_for_voters(&self) -> Duration {
+        Duration::ZERO
+    }
+
     /// Verifies and repairs this node's metadata files.
     fn scrub(&self) -> BoxFuture<'_, ScrubReport>;
 }
@@ -123,6 +128,10 @@ impl Cluster for Metadata {
 
     fn slack(&self) -> Duration {
         Metadata::slack(self)
+    }
+
+    fn waited_for_voters(&self) -> Duration {
+        Metadata::waited_for_voters(self)
     }
 
     fn scrub(&self) -> BoxFuture<'_, ScrubReport> {

@@ -105,6 +105,7 @@ mod tests {
             mirrored: false,
             rewind: None,
             keeps_tombstones: false,
+            tracks_purges: false,
             key_index: None,
             renamed_at: None,
         };

@@ -447,7 +447,7 @@ impl Replicas {
         }
         // The options can only be set from this feature level on.
         if image.feature_level >= FeatureLevel::DATES {
-            dates::check(topic, &found.config, batch, self.context.cluster.clock().now_ms())?;
+            dates::check_now(topic, &found.config, batch, self.context.cluster.clock())?;
         }
         Ok(())
     }

@@ -25,6 +25,13 @@ impl TopicService for Node {
         not_here()
     }
 
+    async fn accept_loss(
+        &self,
+        _: Request<v1::AcceptLossRequest>,
+    ) -> Result<Response<v1::AcceptLossResponse>, Status> {
+        not_here()
+    }
+
     async fn purge_topic(
         &self,
         _: Request<v1::PurgeTopicRequest>,

@@ -118,6 +118,7 @@ policies! { op =>
     ListAssignments: P::cluster(Describe), not_audited;
     DescribeLogDirs: P::cluster(Describe), not_audited;
     v1::ElectLeaderRequest: P::cluster(Alter), audited;
+    v1::AcceptLossRequest: P::cluster(Alter), audited;
     v1::ReassignPartitionsRequest: P::cluster(Alter), audited;
     MoveReplicas: P::cluster(Alter), audited;
     v1::CancelReassignmentsRequest: P::cluster(Alter), audited;

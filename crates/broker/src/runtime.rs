@@ -145,6 +145,8 @@ impl BrokerRuntime {
         let broker = Arc::clone(&self.broker);
         tasks.spawn(async move { crate::admin::deleted::run(&broker).await });
         let broker = Arc::clone(&self.broker);
+        tasks.spawn(async move { crate::transaction::interrupted::run(&broker).await });
+        let broker = Arc::clone(&self.broker);
         tasks.spawn(async move { crate::log::keys::placement::run(&broker).await });
         if let Some(tier) = self.broker.tier.clone() {
             tasks.spawn(Arc::clone(&tier).run());

@@ -12,6 +12,10 @@ use ottla_proto::Offset;
 /// offsets need no checks.
 pub const MAX_OFFSET: Offset = i64::MAX as u64 - (1 << 32);
 
+/// As the current time of retention or compaction: nothing expires by age, but size limits apply and
+/// superseded records are removed.
+pub const UNKNOWN_TIME: i64 = i64::MIN;
+
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// Options of a log.
@@ -45,6 +49,8 @@ pub struct LogConfig {
     pub delete_retention_ms: u64,
     /// Whether tombstones and markers outlive that time, because a replica may still lack them.
     pub keeps_tombstones: bool,
+    /// Whether the log stores its [purge horizon](crate::Log::purge_horizon).
+    pub tracks_purges: bool,
     /// `min.compaction.lag.ms`: younger records are not compacted. Milliseconds.
     pub min_compaction_lag_ms: u64,
     /// `max.compaction.lag.ms`: older records are compacted whatever the dirty ratio is.
@@ -148,6 +154,7 @@ impl Default for LogConfig {
             renamed_at: None,
             rewind: None,
             keeps_tombstones: false,
+            tracks_purges: false,
             key_index: None,
         }
     }

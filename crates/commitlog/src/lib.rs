@@ -29,7 +29,7 @@ mod shared;
 pub mod vfs;
 
 #[cfg(feature = "storage")]
-pub use config::{Cleanup, KeySpace, LogConfig, Retention, Rewind};
+pub use config::{Cleanup, KeySpace, LogConfig, Retention, Rewind, UNKNOWN_TIME};
 #[cfg(feature = "storage")]
 pub use error::{LogError, lacks_room};
 #[cfg(feature = "storage")]
@@ -39,8 +39,8 @@ pub use log::keys::{Direction, Evicted, KeyIndexStatus, KeyOffsets};
 #[cfg(feature = "storage")]
 pub use log::{
     AppendMode, Appended, Bounds, Cleaner, Compacted, CompactionEnd, DEFAULT_KEY_MAP_BYTES, Damage,
-    Dirtiness, EpochEnd, Held, Log, MAX_APPEND_BYTES, MAX_OFFSET, OpenMode, Placement, Recovery,
-    Repair, Retained, Scrubbed, detach,
+    Dirtiness, EpochEnd, Expected, Held, Log, MAX_APPEND_BYTES, MAX_OFFSET, OpenMode, Placement,
+    Recovery, Repair, Retained, Salvaged, Scrubbed, detach,
 };
 #[cfg(feature = "storage")]
 pub use producers::{

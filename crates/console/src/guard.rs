@@ -110,7 +110,7 @@ mod tests {
             }
         }
         rejected.sort();
-        let writes = "AbortTransaction AddVoter AlterAcls AlterConfig AlterMirror AlterPush AlterShareGroup \
+        let writes = "AbortTransaction AcceptLoss AddVoter AlterAcls AlterConfig AlterMirror AlterPush AlterShareGroup \
             AlterTopicConfig AlterUser Append AppendMany \
             BindShareGroup CancelJobs CancelReassignments CommitOffsets \
             CreateMirror CreatePartitions CreateTopic DeleteGroup DeleteMirror \

@@ -20,6 +20,7 @@ service! {
         cancel_reassignments(v1::CancelReassignmentsRequest) -> v1::CancelReassignmentsResponse;
         list_reassignments(v1::ListReassignmentsRequest) -> v1::ListReassignmentsResponse;
         elect_leader(v1::ElectLeaderRequest) -> v1::ElectLeaderResponse;
+        accept_loss(v1::AcceptLossRequest) -> v1::AcceptLossResponse;
         list_topics(v1::ListTopicsRequest) -> v1::ListTopicsResponse;
         describe_topic(v1::DescribeTopicRequest) -> v1::DescribeTopicResponse;
     ]

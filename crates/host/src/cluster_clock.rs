@@ -13,6 +13,9 @@ use tokio::time::Instant;
 /// Smaller differences may be delays of messages.
 const TOLERANCE_MS: u64 = 10_000;
 
+/// The time in which the readings of all running nodes are renewed, even with a new controller.
+const RENEWAL_MS: i64 = 10_000;
+
 /// Three clocks outvote two wrong ones, however large the cluster is.
 const MAX_QUORUM: usize = 3;
 
@@ -25,6 +28,27 @@ struct Observation {
     at: Instant,
     by_node: BTreeMap<u64, i64>,
     peers: PeerTimes,
+    own: OwnClock,
+}
+
+/// Detects jumps of this machine's clock against the monotonic one.
+#[derive(Clone, Copy, Debug)]
+struct OwnClock {
+    /// The difference between the two.
+    offset_ms: i64,
+    /// By the monotonic clock.
+    jumped_ms: Option<i64>,
+}
+
+impl OwnClock {
+    fn read(self, wall_ms: i64, monotonic_ms: i64) -> Self {
+        let offset_ms = wall_ms.saturating_sub(monotonic_ms);
+        let jump = (offset_ms.abs_diff(self.offset_ms) > TOLERANCE_MS).then_some(monotonic_ms);
+        Self {
+            offset_ms,
+            jumped_ms: jump.or(self.jumped_ms).filter(|at| monotonic_ms - at < RENEWAL_MS),
+        }
+    }
 }
 
 impl Observation {
@@ -87,14 +111,28 @@ impl ClusterClock {
     /// Records the current time of some of `peers`, which are all other nodes of the cluster.
     pub fn observe(&self, peers: &BTreeSet<u64>, readings: impl IntoIterator<Item = (u64, i64)>) {
         let mut state = self.0.write();
-        let (at, age_ms, mut by_node) = match state.take() {
-            Some(old) => (old.at, old.age_ms(), old.by_node),
-            None => (Instant::now(), 0, BTreeMap::new()),
+        let (at, age_ms, own, mut by_node) = match state.take() {
+            Some(old) => (old.at, old.age_ms(), old.own, old.by_node),
+            None => (
+                Instant::now(),
+                0,
+                OwnClock { offset_ms: wall_clock_ms(), jumped_ms: None },
+                BTreeMap::new(),
+            ),
         };
         by_node.extend(readings.into_iter().map(|(node, ms)| (node, ms.saturating_sub(age_ms))));
         by_node.retain(|node, _| peers.contains(node));
         let peers = PeerTimes::new(peers.len(), by_node.values().copied().collect());
-        *state = Some(Observation { at, by_node, peers });
+        *state = Some(Observation { at, by_node, peers, own: own.read(wall_clock_ms(), age_ms) });
+    }
+
+    /// Whether this machine's clock has jumped so recently that the readings of the others may predate it.
+    #[must_use]
+    pub fn has_just_jumped(&self) -> bool {
+        self.0
+            .read()
+            .as_ref()
+            .is_some_and(|it| it.own.read(wall_clock_ms(), it.age_ms()).jumped_ms.is_some())
     }
 
     /// The current time of each other node that has reported one.
@@ -139,6 +177,15 @@ impl ClusterClock {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_jump_is_remembered_until_the_readings_are_renewed() {
+        let steady = OwnClock { offset_ms: 0, jumped_ms: None }.read(60_000, 59_000);
+        assert_eq!(steady.jumped_ms, None);
+        let jumped = steady.read(3_600_000, 60_000);
+        let after = |ms| jumped.read(3_600_000 + ms, 60_000 + ms).jumped_ms;
+        assert_eq!((after(RENEWAL_MS - 1), after(RENEWAL_MS)), (Some(60_000), None));
+    }
 
     const NOW: i64 = 1_800_000_000_000;
     const WEEK: i64 = 7 * 86_400_000;

@@ -74,6 +74,7 @@ calls! {
     RestoreTopic: RestoreTopicRequest => RestoreTopicResponse;
     AlterTopicConfig: AlterTopicConfigRequest => AlterTopicConfigResponse;
     ElectLeader: ElectLeaderRequest => ElectLeaderResponse;
+    AcceptLoss: AcceptLossRequest => AcceptLossResponse;
     CreatePartitions: CreatePartitionsRequest => CreatePartitionsResponse;
     DescribeQuorum: DescribeQuorumRequest => DescribeQuorumResponse;
     AddVoter: AddVoterRequest => AddVoterResponse;
@@ -191,6 +192,7 @@ pub(crate) fn request_id(call: &mut Call) -> Option<&mut Bytes> {
         | Call::Mirror(_)
         | Call::Remote(_)
         | Call::UpdateDeletedTopic(_)
+        | Call::AcceptLoss(_)
         | Call::ReplaceDisk(_) => return None,
     })
 }
@@ -220,6 +222,7 @@ fn command(call: Call) -> Result<Command, ApiError> {
         Call::DeleteTopic(request) => Command::DeleteTopic { name: request.name },
         Call::AlterTopicConfig(request) => wire::alter_topic_config(request),
         Call::ElectLeader(request) => wire::elect_leader(request)?,
+        Call::AcceptLoss(request) => Command::AcceptLoss(request.accept),
         Call::CreatePartitions(request) => wire::create_partitions(request),
         Call::UpgradeFeatures(request) => wire::upgrade_features(&request)?,
         Call::DrainNode(request) => wire::drain_node(&request),
@@ -280,6 +283,9 @@ fn answer(context: &Context, submitted: Submitted) -> Result<Answer, ApiError> {
         Reply::TopicDeleted { topic_id } => {
             let topic_id = topic_id.to_wire().into();
             Answer::DeleteTopic(v1::DeleteTopicResponse { header, topic_id })
+        }
+        Reply::Losses { accepted, pending } => {
+            Answer::AcceptLoss(v1::AcceptLossResponse { header, accepted, pending })
         }
         Reply::TopicPurged => Answer::PurgeTopic(v1::PurgeTopicResponse { header }),
         Reply::TopicRestored(planned) => {

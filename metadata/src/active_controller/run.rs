@@ -17,7 +17,7 @@ use crate::membership::election;
 use crate::quorum::config::millis;
 use crate::quorum::proposal::{MAX_RECORD_BYTES, fits, parts};
 use crate::quorum::types::{LeaderId, Outcome, Proposal, TypeConfig};
-use crate::records::MetadataRecord;
+use crate::records::{FeatureLevel, HistoryExtended, MetadataRecord};
 use openraft::errors::{ClientWriteError, ForwardReason};
 use openraft::impls::ProgressResponder;
 use ottla_proto::{ApiError, ClusterIdentity, MetadataOffset};
@@ -88,6 +88,7 @@ struct Active {
     started: Instant,
     /// When the clock was last read.
     last_read_ms: u64,
+    history_id: u64,
 }
 
 impl Active {
@@ -102,6 +103,9 @@ impl Active {
             new_identity: ClusterIdentity::random(),
         };
         let mut controller = Controller::activate(options, &image, 0);
+        if context.broker.borrow().epoch.is_none() {
+            controller.note_restart();
+        }
         if let Some((leader, silence)) = context.last_leader.take() {
             // Other nodes may have heard from it since, so it gets two heartbeats to reach
             // this node.
@@ -115,7 +119,15 @@ impl Active {
             }
         }
         let lost = context.local_controller.active.clone();
-        Self { context, term, lost, controller, started: Instant::now(), last_read_ms: 0 }
+        Self {
+            context,
+            term,
+            lost,
+            controller,
+            started: Instant::now(),
+            last_read_ms: 0,
+            history_id: rand::random(),
+        }
     }
 
     /// Reads the clock, and extends the sessions up to that time. The clock is read at every tick,
@@ -297,10 +309,19 @@ impl Active {
     async fn propose(
         &mut self,
         decided_on: MetadataOffset,
-        records: Vec<MetadataRecord>,
+        mut records: Vec<MetadataRecord>,
     ) -> Proposed {
         let Some(raft) = self.context.raft.get() else { return Proposed::Refused };
-        let proposal = Proposal::new(decided_on, records);
+        let image = self.context.image();
+        let position = image.position();
+        if image.feature_level >= FeatureLevel::LOSS_TRACKING
+            && position.id != Some(self.history_id)
+        {
+            // Last, because a registration's broker epoch is the offset of its record.
+            records.push(HistoryExtended { from: decided_on, id: self.history_id }.into());
+        }
+        let history_id = position.id.filter(|_| position.offset == decided_on);
+        let proposal = Proposal { history_id, ..Proposal::new(decided_on, records) };
         let outcome = async {
             loop {
                 // A leader that is cut off must not append entries that might commit much later.

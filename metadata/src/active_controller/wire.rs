@@ -39,6 +39,7 @@ pub(crate) fn registration(
         listeners: request.listeners.into_iter().map(listener).collect::<Result<_, _>>()?,
         levels: levels(request.min_feature_level, request.max_feature_level)?,
         previous_broker_epoch: request.previous_broker_epoch.map(BrokerEpoch),
+        is_restored: request.is_restored,
         previous_stream_open: false,
     })
 }
@@ -102,6 +103,7 @@ pub(crate) fn registration_request(request: &RegisterBroker) -> internal::Regist
         min_feature_level: request.levels.min.0.into(),
         max_feature_level: request.levels.max.0.into(),
         previous_broker_epoch: request.previous_broker_epoch.map(|epoch| epoch.0),
+        is_restored: request.is_restored,
     }
 }
 

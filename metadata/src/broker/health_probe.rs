@@ -66,5 +66,6 @@ fn tick(context: &Context) -> bool {
     // Its own heartbeats wait while the controller does.
     arbiter.receive(node, fitness);
     arbiter.tick(&roster);
+    arbiter.count_dependents(&image);
     arbiter.should_resign(&roster)
 }

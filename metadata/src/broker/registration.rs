@@ -233,6 +233,7 @@ async fn register(context: &Context, place: &Place) -> Result<BrokerEpoch, ApiEr
         listeners: options.listeners.clone(),
         levels: options.levels,
         previous_broker_epoch: options.previous_broker_epoch,
+        is_restored: options.is_restored,
         previous_stream_open: false,
     };
     let within = response_timeout(context);

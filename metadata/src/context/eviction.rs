@@ -2,6 +2,7 @@
 
 use crate::error::MetadataError;
 use crate::options::MetadataOptions;
+use crate::quorum::incompatible::Incompatible;
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason;
 
@@ -21,6 +22,15 @@ pub(crate) enum Evicted {
     Diverged(String),
     /// It belongs to another cluster.
     Foreign(String),
+}
+
+impl From<&Incompatible> for Evicted {
+    fn from(why: &Incompatible) -> Self {
+        match why {
+            Incompatible::History(_) => Self::Diverged(why.to_string()),
+            _ => Self::Incompatible(why.to_string()),
+        }
+    }
 }
 
 impl Evicted {

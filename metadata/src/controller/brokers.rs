@@ -13,7 +13,7 @@
 
 use super::draft::Draft;
 use super::features::check_supported;
-use super::partitions::{Loss, change_partitions_of, concerns};
+use super::partitions::{Loss, change_partitions_of, concerns, vacate_isrs_of};
 use super::parts::MAX_TOGETHER;
 use super::voters::check_not_retired;
 use super::{Controller, RegisterBroker, Reply};
@@ -126,9 +126,14 @@ impl Controller {
             before.is_some_and(|broker| request.previous_broker_epoch == Some(broker.epoch));
         let loss = match before {
             Some(broker) if broker.directory != request.directory => Some(Loss::Everything),
+            Some(_) if request.is_restored => Some(Loss::Recent),
             Some(broker) if !clean_restart => Some(Loss::Unsynced(broker.epoch)),
             _ => None,
         };
+        self.vacate_isrs(draft, node_id);
+        if matches!(loss, Some(Loss::Recent | Loss::Everything)) {
+            super::deletion::distrust_logs_of(draft, node_id);
+        }
         if let (Some(broker), Some(_)) = (before, loss) {
             lose_first(draft, broker, loss);
         }
@@ -152,9 +157,17 @@ impl Controller {
         let current = draft.image().brokers.get(&node_id);
         let unfenced = current.is_some_and(|b| b.epoch == broker_epoch && !b.fenced);
         if unfenced && !self.sessions.is_live(node_id, broker_epoch, now_ms) {
+            self.vacate_isrs(draft, node_id);
             fence(draft, node_id, broker_epoch);
         }
         Reply::Done
+    }
+
+    /// After an ordinary change of the controller, the other members are about to send heartbeats.
+    fn vacate_isrs(&self, draft: &mut Draft, node: NodeId) {
+        if self.follows_restart {
+            vacate_isrs_of(draft, node, |member| self.sessions.is_assumed(member));
+        }
     }
 }
 

@@ -48,6 +48,8 @@ pub enum Command {
     RestoreTopic(super::RestoreTopic),
     /// Answered by [`Reply::DeletedTopicUpdated`].
     UpdateDeletedTopic(super::UpdateDeletedTopic),
+    /// An operator gives up records, and lists those that partitions still wait for.
+    AcceptLoss(Vec<ottla_proto::v1::PartitionLoss>),
     /// Deletes a topic. Answered by [`Reply::TopicDeleted`].
     DeleteTopic {
         /// Name of the topic.
@@ -181,6 +183,8 @@ pub struct RegisterBroker {
     pub levels: FeatureLevels,
     /// From its clean-shutdown marker, if there was one.
     pub previous_broker_epoch: Option<BrokerEpoch>,
+    /// An operator has restored its disks from a snapshot.
+    pub is_restored: bool,
     /// Whether the heartbeat stream of the node's *current* registration is open at this
     /// controller. An open stream belongs to a live process, which no other may replace. A
     /// killed process loses its stream at once, so its successor need not wait for the session
@@ -431,6 +435,10 @@ pub enum Reply {
     TopicPurged,
     TopicRestored(PlannedTopic),
     DeletedTopicUpdated,
+    Losses {
+        accepted: Vec<ottla_proto::v1::PartitionLoss>,
+        pending: Vec<ottla_proto::v1::PartitionLoss>,
+    },
     TopicDeleted {
         /// Id of the deleted topic.
         topic_id: TopicId,

@@ -8,11 +8,13 @@ use super::topics::{
 use super::{DeletionEvent, PlannedTopic, PurgeTopic, Reply, RestoreTopic, UpdateDeletedTopic};
 use crate::image::{Image, Partition, Topic};
 use crate::records::{
-    DeletedPartition, DeletedTopic, DeletedTopicChanged, DeletionState, FeatureLevel,
-    RemoteChanged, Tiering, TopicDeleted,
+    AcceptedLoss, DeletedPartition, DeletedTopic, DeletedTopicChanged, DeletionState, FeatureLevel,
+    MarkersChanged, RemoteChanged, Tiering, TopicDeleted,
 };
+use ottla_proto::internal::v1::WriteMarkerRequest;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, NodeId, PartitionEpoch, PartitionId, TopicId, is_internal_topic};
+use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -20,7 +22,10 @@ use std::sync::Arc;
 const MAX_DELETED_TOPICS: usize = 10_000;
 const MAX_DELETED_PARTITIONS: usize = 100_000;
 
-/// For all deleted topics together: about 20,000 transactions.
+/// For all deleted topics together. A transaction has one in each of its partitions, of about 100 bytes.
+const MAX_MARKERS: usize = 100_000;
+
+/// The limit below feature level 7: about 20,000 transactions.
 const MAX_MARKER_BYTES: usize = 1024 * 1024;
 
 /// `at_ms` is the time of the operator's request. Without one, nothing is kept.
@@ -103,7 +108,9 @@ fn store(draft: &mut Draft, mut deleted: DeletedTopic, state: DeletionState) {
     match state {
         DeletionState::Restorable => {}
         DeletionState::Purged => (deleted.partitions, deleted.markers) = Default::default(),
-        DeletionState::Restored if deleted.markers.is_empty() => {
+        DeletionState::Restored
+            if deleted.markers.is_empty() && !draft.image().has_markers(deleted.topic.id) =>
+        {
             return forget(draft, deleted.topic.id);
         }
         DeletionState::Restored => deleted.partitions = Vec::new(),
@@ -168,6 +175,13 @@ pub(super) fn restore(draft: &mut Draft, request: &RestoreTopic) -> Result<Reply
     for (index, partition) in (0..).zip(&deleted.partitions) {
         let id = PartitionId { topic: id, index };
         draft.extend(partition.remote.clone().map(|log| RemoteChanged::Log { id, log }));
+    }
+    if image.feature_level >= FeatureLevel::LOSS_TRACKING {
+        let lost = image
+            .lost_partitions(deleted)
+            .into_iter()
+            .map(|index| PartitionId { topic: id, index });
+        draft.extend(lost.map(|id| image.losses.with(id, AcceptedLoss::default())));
     }
     store(draft, deleted.clone(), DeletionState::Restored);
     change_partitions_where(draft, None, |partition, _| partition.topic == id);
@@ -238,8 +252,21 @@ pub(super) fn update(draft: &mut Draft, request: UpdateDeletedTopic) -> Result<R
     let known = all.get(&id).filter(|it| it.offset == offset).ok_or_else(stale)?;
     let mut next = DeletedTopic::clone(known);
     match (event, known.state) {
-        (DeletionEvent::Expired, Purged | Restorable)
-        | (DeletionEvent::MarkersWritten, Restored) => forget(draft, id),
+        (DeletionEvent::Expired, Purged | Restorable) => forget(draft, id),
+        (DeletionEvent::MarkersWritten, Restored) => next.markers.clear(),
+        (DeletionEvent::PartitionsCompleted(partitions), Restored) => {
+            draft.extend(
+                partitions
+                    .into_iter()
+                    .map(|index| MarkersChanged::Written(PartitionId { topic: id, index })),
+            );
+            store(draft, next.clone(), Restored);
+        }
+        (DeletionEvent::TransactionEnded(marker), Restorable)
+            if draft.image().feature_level >= FeatureLevel::LOSS_TRACKING =>
+        {
+            store_marker(draft, id, &marker)?
+        }
         (DeletionEvent::LogsLost { node, partitions }, Restorable) => {
             for index in partitions {
                 let partition = next.partitions.get_mut(index as usize).ok_or_else(stale)?;
@@ -251,9 +278,7 @@ pub(super) fn update(draft: &mut Draft, request: UpdateDeletedTopic) -> Result<R
         {
             let bytes: usize = all.values().flat_map(|it| &it.markers).map(|it| it.len()).sum();
             if bytes + marker.len() > MAX_MARKER_BYTES {
-                let message =
-                    "too many markers are stored: restore the topic, or delete it with --now";
-                return Err(ApiError::new(R::RecordTooLarge, message));
+                return Err(too_many_markers());
             }
             next.markers.push(marker);
         }
@@ -261,9 +286,48 @@ pub(super) fn update(draft: &mut Draft, request: UpdateDeletedTopic) -> Result<R
         _ => return Err(stale()),
     }
     if next != **known {
-        store(draft, next, Restorable);
+        store(draft, next, known.state);
     }
     Ok(Reply::DeletedTopicUpdated)
+}
+
+fn store_marker(draft: &mut Draft, topic: TopicId, encoded: &[u8]) -> Result<(), ApiError> {
+    let mut request = WriteMarkerRequest::decode(encoded)
+        .map_err(|error| ApiError::invalid(error.to_string()))?;
+    let indexes = std::mem::take(&mut request.partitions).into_iter().flat_map(|it| it.partitions);
+    let (image, marker) = (draft.image(), bytes::Bytes::from(request.encode_to_vec()));
+    let mut partitions = BTreeSet::from_iter(indexes.map(|index| PartitionId { topic, index }));
+    partitions.retain(|id| !image.markers_of(*id).rev().any(|stored| *stored == marker));
+    if image.markers.len() + partitions.len() > MAX_MARKERS {
+        return Err(too_many_markers());
+    }
+    let at = image.offset;
+    draft.extend(partitions.into_iter().map(|partition| MarkersChanged::Stored {
+        partition,
+        at,
+        marker: marker.clone(),
+    }));
+    Ok(())
+}
+
+fn too_many_markers() -> ApiError {
+    ApiError::new(
+        R::RecordTooLarge,
+        "too many markers are stored: restore the topic, or delete it with --now",
+    )
+}
+
+/// Records that a node's logs of deleted topics are no longer known to be complete.
+pub(super) fn distrust_logs_of(draft: &mut Draft, node: NodeId) {
+    for deleted in draft.image().clone().restorable() {
+        let mut next = deleted.clone();
+        next.partitions
+            .iter_mut()
+            .for_each(|partition| partition.complete.retain(|it| *it != node));
+        if next != *deleted {
+            store(draft, next, DeletionState::Restorable);
+        }
+    }
 }
 
 #[cfg(test)]

@@ -37,7 +37,10 @@ pub enum DeletionEvent {
         node: NodeId,
         partitions: Vec<u32>,
     },
-    /// The marker must be written if the topic is restored.
+    /// The marker must be written if the topic is restored. It is an encoded `WriteMarkerRequest`.
     TransactionEnded(Bytes),
+    /// Concerns the markers that were stored below feature level 7.
     MarkersWritten,
+    /// These partitions have all of their markers.
+    PartitionsCompleted(Vec<u32>),
 }

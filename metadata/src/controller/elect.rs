@@ -21,13 +21,13 @@ pub(super) fn elect(
     let topic = image.topic_by_name(&request.topic).ok_or_else(|| unknown_topic(&request.topic))?;
     let (id, partition) = partition_of(image, topic, request.partition)?;
     let name = format!("{}-{}", topic.name, id.index);
-    let change = match request.election {
-        Election::Preferred => preferred(image, id, &partition, &name)?,
-        Election::Unclean => unclean(image, logs, id, &partition, &name)?,
-    };
-    let changed = change.is_some();
-    draft.extend(change);
+    match (request.election, logs.forced(image, id)) {
+        (Election::Preferred, _) => draft.extend(preferred(image, id, &partition, &name)?),
+        (Election::Unclean, Some(election)) => election.apply(draft, id),
+        (Election::Unclean, None) => draft.extend(unclean(image, id, &partition, &name)?),
+    }
     let after = Partition::clone(&draft.image().partitions[&id]);
+    let changed = after != *partition;
     Ok(Reply::Elected { index: id.index, partition: after, changed })
 }
 
@@ -52,11 +52,10 @@ fn preferred(
     })
 }
 
-/// Elects the live replica with the best log, whatever it lacks. Only while there is no leader:
+/// Elects a live replica without a comparison of logs. Only while there is no leader:
 /// otherwise no record has to be given up.
 fn unclean(
     image: &Image,
-    logs: &LogReports,
     id: PartitionId,
     partition: &Partition,
     name: &str,
@@ -64,11 +63,10 @@ fn unclean(
     if partition.leader.is_some() {
         return Ok(None);
     }
-    let winner = logs.forced_winner(image, id, partition);
-    let target = PartitionTarget { unclean: true, winner, ..PartitionTarget::none(partition) };
+    let target = PartitionTarget { unclean: true, ..PartitionTarget::none(partition) };
     partition_change(image, id, partition, &target).map(Some).ok_or_else(|| {
         let message = format!(
-            "no replica of {name} can lead, even with data loss: all are fenced or lost their disk"
+            "no replica of {name} can lead, even with data loss: they are fenced, have lost their disk, or are still starting"
         );
         ApiError::new(ErrorReason::LeaderNotAvailable, message)
     })

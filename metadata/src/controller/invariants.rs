@@ -46,6 +46,9 @@ pub(super) fn check(before: &Image, after: &Image, records: &[MetadataRecord]) {
             }
             MetadataRecord::TopicDeleted(_)
             | MetadataRecord::DeletedTopicChanged(_)
+            | MetadataRecord::MarkersChanged(_)
+            | MetadataRecord::LossesChanged(_)
+            | MetadataRecord::HistoryExtended(_)
             | MetadataRecord::RequestCarriedOut(_)
             | MetadataRecord::UserChanged(_)
             | MetadataRecord::UserDeleted(_)

@@ -3,9 +3,12 @@
 //! The ELR says which replicas *had* every committed record. Files can be lost or replaced while a
 //! node is down, and the node cannot always tell. So a restarted replica leads only once enough
 //! others have reported that one of them must be intact.
+//!
+//! Time is no evidence. It ends the wait for other replicas only if the leader shows no sign of a loss, or
+//! if the topic's options accept one.
 
 use crate::image::{Image, Partition};
-use crate::records::FeatureLevel;
+use crate::records::{Durability, FeatureLevel, LossKind};
 use ottla_proto::{LeaderEpoch, NodeId, Offset, PartitionId};
 use serde::{Deserialize, Serialize};
 
@@ -13,18 +16,19 @@ use serde::{Deserialize, Serialize};
 pub const MAX_REPORTED_EPOCHS: usize = 8;
 
 /// What a replica knows about the completeness of its own log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum LogCondition {
     /// The replica has been in the ISR since its log was opened.
     Verified,
     /// The log was opened without a sign of damage.
+    #[default]
     Reopened,
     /// The log's files contradict each other.
     Suspect,
 }
 
-/// One replica's log while its partition has no leader.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+/// One replica's log while its partition has no leader, or a leader's damaged log.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct LogSummary {
     /// The leaderless epoch, during which the log cannot change.
     pub leader_epoch: LeaderEpoch,
@@ -36,10 +40,19 @@ pub struct LogSummary {
     pub condition: LogCondition,
     /// The node has been up for `election_wait_ms`.
     pub has_waited: bool,
+    /// The log is suspect because of where it ends.
+    #[serde(default)]
+    pub has_lost_tail: bool,
+    /// The damaged offsets of which a leader has found no copy.
+    #[serde(default)]
+    pub holes: Vec<std::ops::Range<Offset>>,
+    /// Milliseconds since the Unix epoch.
+    #[serde(default)]
+    pub time_ms: i64,
 }
 
 impl LogSummary {
-    fn epoch_before(&self, end: Offset) -> Option<LeaderEpoch> {
+    pub(super) fn epoch_before(&self, end: Offset) -> Option<LeaderEpoch> {
         self.epochs.iter().rfind(|(_, start)| *start < end).map(|(epoch, _)| *epoch)
     }
 
@@ -66,6 +79,15 @@ pub(super) struct Winner {
     pub(super) node: NodeId,
     /// False if the election is unclean.
     pub(super) is_complete: bool,
+    /// Whether acknowledged records may be missing. An election is also unclean if only the leader epochs
+    /// of the log are in doubt.
+    pub(super) is_loss: bool,
+}
+
+impl Winner {
+    pub(super) fn new(node: NodeId, is_complete: bool) -> Self {
+        Self { node, is_complete, is_loss: !is_complete }
+    }
 }
 
 type Report<'a> = (NodeId, &'a LogSummary);
@@ -93,7 +115,7 @@ impl Evidence<'_> {
 pub(super) fn compares_logs(image: &Image, partition: &Partition) -> bool {
     image.feature_level >= FeatureLevel::SAFE_RECOVERY
         && partition.isr.is_empty()
-        && partition.replicas.len() > 1
+        && (partition.replicas.len() > 1 || image.feature_level >= FeatureLevel::LOSS_TRACKING)
 }
 
 /// Returns the next leader, or `None` to wait for more reports. With `is_forced`, an operator
@@ -121,11 +143,11 @@ pub(super) fn compare(
     let tolerated = (factor.saturating_sub(1) / 2).max(1);
     let verified = eligible().find(|(_, log)| log.condition == LogCondition::Verified);
     if let Some((node, _)) = verified {
-        return Some(Winner { node, is_complete: true });
+        return Some(Winner::new(node, true));
     }
     if let Some(candidate) = best(eligible().filter(seems_intact)) {
         if eligible().count() > tolerated {
-            return Some(Winner { node: candidate.0, is_complete: true });
+            return Some(Winner::new(candidate.0, true));
         }
         // Every eligible reporter may be damaged. A newer epoch outside the ELR proves nothing (as
         // in figure 8 of the Raft paper), but a longer copy of the same log is always safe.
@@ -135,30 +157,49 @@ pub(super) fn compare(
         let is_behind = evidence.fenced.iter().any(|other| {
             partition.elr.contains(&other.0) && seems_intact(other) && other.1.is_ahead_of(log)
         });
-        // With fewer replicas nothing can be committed, so waiting costs little.
-        let is_enough = reports.len() >= config.effective_min_isr(factor).min(tolerated + 1);
+        // With fewer replicas nothing can be committed, but one absent node must not stop reads.
+        let is_enough =
+            reports.len() >= config.effective_min_isr(factor).min(tolerated + 1).min(factor - 1);
         if is_final || (is_enough && !is_behind && has_waited(candidate)) {
-            return Some(Winner { node, is_complete: !is_forced });
+            return Some(Winner::new(node, !is_forced));
         }
         let is_due = config.unclean_leader_election_enable && has_waited(candidate);
-        return is_due.then_some(Winner { node, is_complete: false });
+        return is_due.then_some(Winner::new(node, false));
     }
 
     // No reporter is known to be complete.
-    let is_last_leader = |report: &Report<'_>| {
-        partition.elr.is_empty() && partition.last_leader == Some(report.0) && seems_intact(report)
-    };
+    let tracks_losses = image.feature_level >= FeatureLevel::LOSS_TRACKING;
+    let longest = all().map(|(_, log)| log.end).fold(committed, Offset::max);
+    let has_whole_tail = |(_, log): &Report<'_>| !log.has_lost_tail && log.end >= longest;
+    if tracks_losses
+        && is_final
+        && !is_forced
+        && let Some((node, _)) = eligible().find(has_whole_tail)
+    {
+        return Some(Winner { node, is_complete: false, is_loss: false });
+    }
     // A replica that a reassignment is still copying may be empty.
     let may_lose = |(node, _): &Report<'_>| {
         config.unclean_leader_election_enable && partition.origin().contains(node)
     };
     // If every complete replica's disk was replaced, the loss is the operator's decision.
-    let had_all = || partition.elr.iter().chain(&partition.last_leader).any(has_reported);
+    let had_all =
+        || partition.elr.iter().chain(&partition.last_known_elr).chain(&partition.last_leader);
+    // Only `durability=memory` or an operator's command empties the ELR.
+    let is_accepted = partition.elr.is_empty()
+        || !tracks_losses
+        || image.losses.of(id, LossKind::Unmeasured).next().is_some();
+    // A power loss must not leave such a topic waiting for a node that was dead before.
+    let is_volatile = config.durability == Durability::Memory
+        && partition.elr.is_empty()
+        && had_all().all(has_reported);
     let is_due = is_forced
-        || (is_final && (had_all() || all().any(|report| may_lose(&report))))
-        || all().filter(|report| is_last_leader(report) || may_lose(report)).any(has_waited);
+        || (is_accepted
+            && had_all().any(has_reported)
+            && (is_final || (is_volatile && all().any(has_waited))))
+        || all().filter(may_lose).any(|report| is_final || has_waited(report));
     let (node, _) = best(all().filter(|(_, log)| log.end >= committed)).or_else(|| best(all()))?;
-    is_due.then_some(Winner { node, is_complete: false })
+    is_due.then_some(Winner::new(node, false))
 }
 
 /// The most advanced log. Among equals, the first that is not suspect.

@@ -33,6 +33,7 @@ mod heartbeat;
 mod invariants;
 mod log_comparison;
 mod log_reports;
+mod losses;
 mod members;
 mod mirror_command;
 mod mirrors;
@@ -117,6 +118,7 @@ pub struct Controller {
     options: ControllerOptions,
     sessions: Sessions,
     logs: LogReports,
+    follows_restart: bool,
 }
 
 /// The outcome of one command.
@@ -150,7 +152,12 @@ impl Controller {
     #[must_use]
     pub fn activate(options: ControllerOptions, image: &Image, now_ms: u64) -> Self {
         let sessions = Sessions::fresh(image, options.session_timeout_ms, now_ms);
-        Self { options, sessions, logs: LogReports::default() }
+        Self { options, sessions, logs: LogReports::default(), follows_restart: false }
+    }
+
+    /// Notes that this node has restarted since the last controller, so that all others may have too.
+    pub fn note_restart(&mut self) {
+        self.follows_restart = true;
     }
 
     /// Shortens a broker's session by the time for which it was already silent.
@@ -209,7 +216,7 @@ impl Controller {
     /// internal topics. A command is returned again at each tick until the committed image shows
     /// its result.
     pub fn tick(&mut self, image: &Image, now_ms: u64) -> Vec<Command> {
-        self.logs.prune(image);
+        self.logs.prune(image, now_ms);
         let silent = self.sessions.silent(image, now_ms).into_iter();
         let expired =
             silent.map(|(node_id, broker_epoch)| Command::SessionExpired { node_id, broker_epoch });
@@ -246,6 +253,7 @@ impl Controller {
             Command::Reassign(request) => reassign::begin(draft, &request),
             Command::CancelReassignment(request) => reassign::cancel(draft, &request),
             Command::ElectLeader(request) => elect::elect(draft, &self.logs, &request),
+            Command::AcceptLoss(accepted) => losses::accept(draft, &self.logs, &accepted),
             Command::ReportLogs(request) => {
                 self.logs.receive(draft, &self.sessions, request, now_ms)
             }

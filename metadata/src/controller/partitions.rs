@@ -35,6 +35,8 @@ pub(super) enum Loss {
     /// acknowledged record is affected if acknowledged has meant "on stable storage" since
     /// this registration.
     Unsynced(BrokerEpoch),
+    /// Its disks were restored from a snapshot.
+    Recent,
     /// It registered with another data directory: everything is lost.
     Everything,
 }
@@ -78,6 +80,25 @@ impl<'a> PartitionTarget<'a> {
 pub(super) fn change_partitions_of(draft: &mut Draft, node: NodeId, loss: Option<Loss>) {
     let lost = loss.map(|loss| (node, loss));
     change_partitions_where(draft, lost, |_, partition| concerns(partition, node));
+}
+
+/// Moves each ISR of `node` to the ELR as a whole if all of its members may have crashed. If they left one
+/// by one, the last would count as the only complete replica, although it has committed nothing alone.
+pub(super) fn vacate_isrs_of(
+    draft: &mut Draft,
+    node: NodeId,
+    may_have_crashed: impl Fn(NodeId) -> bool,
+) {
+    let image = draft.image().clone();
+    if image.feature_level < FeatureLevel::SAFE_RECOVERY {
+        return;
+    }
+    for (&id, partition) in image.partitions.iter().filter(|(_, it)| it.isr.len() > 1) {
+        if partition.isr.contains(&node) && partition.isr.iter().all(|it| may_have_crashed(*it)) {
+            let target = PartitionTarget { isr: &[], ..PartitionTarget::none(partition) };
+            draft.extend(partition_change(&image, id, partition, &target));
+        }
+    }
 }
 
 /// Whether a change of this broker can affect the partition.
@@ -139,7 +160,7 @@ pub(super) fn partition_change(
 /// registered later joined ISRs with what it had on its disk.
 fn may_have_lost_acked(loss: Loss, topic: &Topic) -> bool {
     match loss {
-        Loss::Everything => true,
+        Loss::Recent | Loss::Everything => true,
         Loss::Unsynced(registered) => {
             topic.config.durability == Durability::Memory || registered.0 < topic.memory_until.0
         }
@@ -313,14 +334,15 @@ impl Electorate<'_> {
 
     fn winner_by_metadata(&self, partition: &Partition) -> Option<Winner> {
         if compares_logs(self.image, partition) {
-            // An operator need not wait for a report.
+            // Until losses are recorded, an operator need not wait for a report.
+            let is_allowed = self.by_hand && self.image.feature_level < FeatureLevel::LOSS_TRACKING;
             let node = self.complete(partition).or_else(|| self.anybody(partition));
-            return node.filter(|_| self.by_hand).map(|node| Winner { node, is_complete: false });
+            return node.filter(|_| is_allowed).map(|node| Winner::new(node, false));
         }
         let complete = self.complete(partition);
         let node =
             complete.or_else(|| self.last_leader(partition)).or_else(|| self.anybody(partition))?;
-        Some(Winner { node, is_complete: complete.is_some() })
+        Some(Winner::new(node, complete.is_some()))
     }
 
     /// A replica that has every committed record.
@@ -362,7 +384,7 @@ fn elect(among: &Electorate<'_>, winner: Option<Winner>, after: &mut Partition) 
     }
     let winner = winner.or_else(|| among.winner_by_metadata(after));
     after.leader = winner.map(|winner| winner.node);
-    let Some(Winner { node: leader, is_complete }) = winner else { return };
+    let Some(Winner { node: leader, is_complete, .. }) = winner else { return };
     if !is_complete {
         forget_eligible(after);
         after.recovering = true;

@@ -44,6 +44,7 @@ impl Command {
             | Self::PurgeTopic(_)
             | Self::RestoreTopic(_)
             | Self::UpdateDeletedTopic(_)
+            | Self::AcceptLoss(_)
             | Self::AlterTopicConfig(_)
             | Self::AlterConfig(_)
             | Self::AlterGroupConfig(_)

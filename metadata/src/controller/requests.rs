@@ -112,6 +112,7 @@ fn subject(command: &Command) -> Option<String> {
         | Command::Mirror(_)
         | Command::Remote(_)
         | Command::UpdateDeletedTopic(_)
+        | Command::AcceptLoss(_)
         | Command::Requested(_) => return None,
     })
 }

@@ -22,6 +22,8 @@ struct Session {
     metadata_offset: MetadataOffset,
     /// In controlled shutdown: the metadata offset at which its leaderships had moved.
     moved_at: Option<MetadataOffset>,
+    /// The process has not contacted this controller, which only assumes that it runs.
+    is_assumed: bool,
 }
 
 impl Session {
@@ -49,6 +51,7 @@ impl Sessions {
                 sessions.leaderships_moved(broker.node_id, image.offset);
             }
         }
+        sessions.by_node.values_mut().for_each(|session| session.is_assumed = true);
         sessions
     }
 
@@ -67,6 +70,7 @@ impl Sessions {
             expires_ms,
             grace_ms: known.map_or(0, |s| s.grace_ms),
             stalled_ms: 0,
+            is_assumed: false,
             // A repeated registration has no offset, and heartbeats can overtake each other on
             // a reconnect.
             metadata_offset: known
@@ -74,6 +78,10 @@ impl Sessions {
             moved_at: known.and_then(|s| s.moved_at),
         };
         self.by_node.insert(node, session);
+    }
+
+    pub(super) fn is_assumed(&self, node: NodeId) -> bool {
+        self.by_node.get(&node).is_some_and(|session| session.is_assumed)
     }
 
     /// Shortens a session by the time for which the node was silent before it began.

@@ -5,7 +5,9 @@
 
 use super::PROBE_MS;
 use super::latch::Latch;
-use ottla_proto::NodeId;
+use crate::image::Image;
+use ottla_proto::{MetadataOffset, NodeId};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
@@ -84,6 +86,9 @@ pub(crate) struct Arbiter {
     /// When each node last pinged this one.
     pings: BTreeMap<NodeId, u64>,
     links: BTreeMap<(NodeId, NodeId), Latch>,
+    /// The number of partitions that cannot commit without each node.
+    dependents: BTreeMap<NodeId, usize>,
+    counted_at: MetadataOffset,
 }
 
 impl Arbiter {
@@ -131,6 +136,22 @@ impl Arbiter {
             latch.update(failing.contains(link), LINK_DOWN_MS + roster.slack_ms, self.now_ms);
             is_known(&link.0) && is_known(&link.1)
         });
+    }
+
+    /// Counts the partitions that depend on each node, while a link is broken.
+    pub(crate) fn count_dependents(&mut self, image: &Image) {
+        if self.broken_links().next().is_none() || self.counted_at == image.offset {
+            return;
+        }
+        (self.dependents, self.counted_at) = (BTreeMap::new(), image.offset);
+        for (id, partition) in &image.partitions {
+            // With the ELR, a node's count stays the same once it is fenced, so the choice is stable.
+            if Some(partition.isr.len()) <= image.effective_min_isr(*id) {
+                for node in partition.isr.iter().chain(&partition.elr) {
+                    *self.dependents.entry(*node).or_default() += 1;
+                }
+            }
+        }
     }
 
     /// Whether a majority was heard recently, and `margin_ms` after the node fell silent. If not, the
@@ -194,7 +215,16 @@ impl Arbiter {
         let (node, from, to) = ends.max_by_key(|&(node, _, to)| {
             let own = links().filter(|link| link.0 == node || link.1 == node);
             let affected: BTreeSet<NodeId> = own.flat_map(<[_; 2]>::from).collect();
-            (affected.len(), roster.brokers[&node], node != roster.controller, node == to, node)
+            let (cost, is_learner) = (self.dependents.get(&node), !roster.voters.contains(&node));
+            (
+                affected.len(),
+                Reverse(cost),
+                is_learner,
+                roster.brokers[&node],
+                node != roster.controller,
+                node == to,
+                node,
+            )
         })?;
         Some((node, Cause::Link(from, to)))
     }
@@ -204,14 +234,16 @@ impl Arbiter {
 mod tests {
     use super::*;
 
-    /// Runs node 1's arbiter for ten seconds. Each node is healthy (`.`), `s`low, `h`ung or `d`ead.
+    /// Runs node 1's arbiter for ten seconds. Each node is healthy (`.`), `s`low, `h`ung, `d`ead, or
+    /// `n`eeded for a minimum ISR.
     fn decide(nodes: &str, broken: &[(u64, u64)]) -> (Vec<u64>, bool) {
         let states = || (1..).zip(nodes.chars());
         let is_silent = |id, state| state == 'd' || broken.contains(&(id, 1));
         let brokers = states().map(|(id, state)| (NodeId(id), is_silent(id, state))).collect();
         let voters = states().map(|(id, _)| NodeId(id)).collect();
         let roster = Roster { controller: NodeId(1), voters, brokers, slack_ms: 0 };
-        let mut arbiter = Arbiter::default();
+        let dependents = states().filter(|it| it.1 == 'n').map(|(id, _)| (NodeId(id), 1)).collect();
+        let mut arbiter = Arbiter { dependents, ..Arbiter::default() };
         for _ in 0..10_000 / PROBE_MS {
             for (id, state) in states().filter(|(id, state)| !is_silent(*id, *state)) {
                 let failed = states().filter(|(to, it)| *it == 'd' || broken.contains(&(id, *to)));
@@ -242,6 +274,7 @@ mod tests {
     #[test]
     fn few_nodes_are_sidelined_to_leave_the_rest_fully_connected() {
         assert_eq!(decide("...", &[(3, 2)]), (vec![2], false));
+        assert_eq!(decide("nn.", &[(3, 2)]), (vec![3], false));
         assert_eq!(decide("...", &[(2, 3), (3, 2)]), (vec![3], false));
         assert_eq!(decide("...", &[(1, 2), (2, 1)]), (vec![2], false));
         assert_eq!(decide(".....", &[(2, 3), (2, 4)]), (vec![2], false));

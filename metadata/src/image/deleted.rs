@@ -1,11 +1,51 @@
 //! What an image knows about deleted topics.
 
 use super::Image;
-use crate::records::{DeletedPartition, DeletedTopic, DeletedTopicChanged, DeletionState};
-use ottla_proto::{NodeId, TopicId};
+use crate::records::{
+    DeletedPartition, DeletedTopic, DeletedTopicChanged, DeletionState, MarkersChanged,
+};
+use bytes::Bytes;
+use ottla_proto::{MetadataOffset, NodeId, PartitionId, TopicId};
 use std::sync::Arc;
 
+fn remove_range<K: Ord + Copy, V: Clone>(
+    map: &mut imbl::OrdMap<K, V>,
+    keys: std::ops::RangeInclusive<K>,
+) {
+    for key in Vec::from_iter(map.range(keys).map(|(key, _)| *key)) {
+        map.remove(&key);
+    }
+}
+
+fn marker_keys(
+    topic: TopicId,
+    first: u32,
+    last: u32,
+) -> std::ops::RangeInclusive<(PartitionId, MetadataOffset)> {
+    (PartitionId { topic, index: first }, MetadataOffset(0))
+        ..=(PartitionId { topic, index: last }, MetadataOffset(u64::MAX))
+}
+
 impl Image {
+    /// The stored markers of a partition, in order, without those in [`DeletedTopic::markers`].
+    pub fn markers_of(&self, id: PartitionId) -> impl DoubleEndedIterator<Item = &Bytes> {
+        self.markers.range(marker_keys(id.topic, id.index, id.index)).map(|(_, marker)| marker)
+    }
+
+    pub(crate) fn has_markers(&self, topic: TopicId) -> bool {
+        self.markers.range(marker_keys(topic, 0, u32::MAX)).next().is_some()
+    }
+
+    /// Whether a partition is deleted, or has stored markers that must precede any other.
+    #[must_use]
+    pub fn awaits_markers(&self, id: PartitionId) -> bool {
+        self.deleted.get(&id.topic).is_some_and(|it| {
+            it.state != DeletionState::Restored
+                || !it.markers.is_empty()
+                || self.markers_of(id).next().is_some()
+        })
+    }
+
     #[must_use]
     pub fn deletion_state(&self, id: TopicId) -> Option<DeletionState> {
         self.deleted.get(&id).map(|deleted| deleted.state)
@@ -54,5 +94,23 @@ impl Image {
             Some(deleted) => self.deleted.insert(record.id, Arc::from(deleted.clone())),
             None => self.deleted.remove(&record.id),
         };
+        if record.deleted.as_ref().is_none_or(|it| it.state == DeletionState::Purged) {
+            remove_range(&mut self.markers, marker_keys(record.id, 0, u32::MAX));
+        }
+        if !self.retains(record.id) {
+            let id = |index| PartitionId { topic: record.id, index };
+            remove_range(&mut self.losses.0, id(0)..=id(u32::MAX));
+        }
+    }
+
+    pub(super) fn replay_markers(&mut self, record: &MarkersChanged) {
+        match record {
+            MarkersChanged::Stored { partition, at, marker } => {
+                _ = self.markers.insert((*partition, *at), marker.clone())
+            }
+            MarkersChanged::Written(id) => {
+                remove_range(&mut self.markers, marker_keys(id.topic, id.index, id.index))
+            }
+        }
     }
 }

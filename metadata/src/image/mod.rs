@@ -5,6 +5,8 @@
 
 mod deleted;
 mod delta;
+mod history;
+mod losses;
 mod mirrors;
 mod offline;
 mod remote;
@@ -15,6 +17,9 @@ mod snapshot;
 mod tests;
 
 pub use delta::{Change, Delta};
+pub use history::History;
+pub(crate) use history::{Position, RecentHistory};
+pub use losses::Losses;
 pub use mirrors::Mirrors;
 pub use remote::Remote;
 pub use replay::ReplayError;
@@ -73,6 +78,10 @@ pub struct Image {
     pub remote: Remote,
     /// Topics that were deleted within the grace period.
     pub deleted: OrdMap<TopicId, Arc<DeletedTopic>>,
+    /// The markers that their partitions need after a restore, in order.
+    pub markers: OrdMap<(PartitionId, MetadataOffset), bytes::Bytes>,
+    pub losses: Losses,
+    pub history: History,
 }
 
 /// A registered broker: its registration record, updated by the later records about it.

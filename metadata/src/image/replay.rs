@@ -106,6 +106,18 @@ impl Image {
                 self.replay_deleted(r);
                 Ok(())
             }
+            MetadataRecord::MarkersChanged(r) => {
+                self.replay_markers(r);
+                Ok(())
+            }
+            MetadataRecord::LossesChanged(r) => {
+                self.losses.0.insert(r.partition, r.losses.clone());
+                Ok(())
+            }
+            MetadataRecord::HistoryExtended(r) => {
+                self.replay_history(*r);
+                Ok(())
+            }
             MetadataRecord::RemoteChanged(r) => self.replay_remote(r),
             MetadataRecord::SnapshotEnded(_) => unreachable!("handled by the caller"),
         }

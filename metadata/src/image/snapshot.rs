@@ -3,9 +3,9 @@
 use super::{Broker, CarriedOut, Image, Mirrors, Partition, Remote, ReplayError, Settings, Topic};
 use crate::records::{
     AclAdded, BrokerDraining, ConfigChanged, ConfigResource, DecoyKeyDrawn, DeletedTopicChanged,
-    DirectoryRetired, FeatureLevel, FeatureLevelFinalised, GroupConfigChanged, MetadataRecord,
-    PartitionCreated, ProducerIdsAllocated, ReplicasOffline, RequestCarriedOut, SnapshotEnded,
-    UserChanged, VoterDirectoryRecorded,
+    DirectoryRetired, FeatureLevel, FeatureLevelFinalised, GroupConfigChanged, HistoryExtended,
+    LossesChanged, MarkersChanged, MetadataRecord, PartitionCreated, ProducerIdsAllocated,
+    ReplicasOffline, RequestCarriedOut, SnapshotEnded, UserChanged, VoterDirectoryRecorded,
 };
 use ottla_access::{Acl, User};
 use ottla_proto::{PartitionId, RequestId};
@@ -65,6 +65,13 @@ impl Image {
             .chain(mirrors)
             .chain(self.remote.changes_since(&Remote::default()).0.into_iter().map(Into::into))
             .chain(self.deleted.values().map(|it| DeletedTopicChanged::from((**it).clone()).into()))
+            .chain(self.markers.iter().map(|(&(partition, at), marker)| {
+                MarkersChanged::Stored { partition, at, marker: marker.clone() }.into()
+            }))
+            .chain(self.losses.0.iter().map(|(&partition, losses)| {
+                LossesChanged { partition, losses: losses.clone() }.into()
+            }))
+            .chain(self.history.iter().map(|(&from, &id)| HistoryExtended { from, id }.into()))
             .chain(end)
             .collect()
     }

@@ -5,6 +5,7 @@
 
 use crate::context::Context;
 use crate::context::eviction::Evicted;
+use crate::image::Position;
 use crate::membership::{election, introduction, survey};
 use crate::quorum::MetadataRaft;
 use crate::quorum::election_rules;
@@ -18,7 +19,7 @@ use openraft::storage::Snapshot;
 use ottla_proto::internal::v1 as wire;
 use ottla_proto::internal::v1::raft_service_server::{RaftService, RaftServiceServer};
 use ottla_proto::v1::ErrorReason;
-use ottla_proto::{ApiError, DirectoryId, NodeId};
+use ottla_proto::{ApiError, DirectoryId, MetadataOffset, NodeId};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -102,6 +103,7 @@ impl RaftRpc {
     fn check_history(
         &self,
         leader: &Vote,
+        applied: Position,
         mut ids: impl Iterator<Item = LogId>,
     ) -> Result<(), Status> {
         let (witness, leader) = (self.context.witness.get(), *leader.leader_id());
@@ -110,11 +112,14 @@ impl RaftRpc {
         if leader < committed.leader_id || witness.vote.is_some_and(|it| leader < *it.leader_id()) {
             return Ok(());
         }
-        let Some(id) = ids.find(|id| election_rules::contradict(id, &committed)) else {
-            return Ok(());
+        let node = leader.node_id;
+        let detail = match ids.find(|id| election_rules::contradict(id, &committed)) {
+            Some(id) => format!("entry {committed} is committed, but node {node} has {id}"),
+            None if self.context.images.borrow().contradicts(applied) => {
+                format!("node {node} has other metadata at offset {}", applied.offset)
+            }
+            None => return Ok(()),
         };
-        let detail =
-            format!("entry {committed} is committed, but node {} has {id}", leader.node_id);
         self.context.evict(Evicted::Diverged(detail.clone()));
         Err(Status::failed_precondition(detail))
     }
@@ -173,6 +178,7 @@ impl RaftService for RaftRpc {
         let ids = append.entries.iter().map(|entry| entry.log_id);
         self.check_history(
             &append.vote,
+            Position { offset: MetadataOffset(request.applied_offset), id: request.history_id },
             ids.chain(append.prev_log_id).chain(append.leader_commit),
         )?;
         self.context.last_leader.heard(NodeId(append.vote.leader_id().node_id));
@@ -214,7 +220,7 @@ impl RaftService for RaftRpc {
         let first = first.ok_or_else(|| Status::invalid_argument("no snapshot was sent"))?;
         let (raft, _call) = self.raft(&first.cluster_id, first.target_node_id, &first.sender)?;
         let SnapshotHeader { vote, meta, len } = unpacked(&first.header)?;
-        self.check_history(&vote, meta.last_log_id.into_iter())?;
+        self.check_history(&vote, Position::default(), meta.last_log_id.into_iter())?;
         let snapshot = receive_snapshot(&mut messages, len).await?;
         let install = raft.install_full_snapshot(vote, Snapshot { meta, snapshot });
         let response = install.await.map_err(|error| stopped(&error))?;

@@ -5,6 +5,7 @@
 //! conclusive survey: without its old vote, it could acknowledge the entries of a deposed leader.
 
 use crate::context::Context;
+use crate::context::eviction::Evicted;
 use crate::membership::cluster_check;
 use crate::quorum::election_rules::{Integrity, Report, Survey};
 use crate::quorum::network::channel;
@@ -18,13 +19,11 @@ use openraft::raft::{VoteRequest, VoteResponse};
 use ottla_proto::NodeId;
 use ottla_proto::internal::v1 as wire;
 use ottla_proto::internal::v1::raft_service_client::RaftServiceClient;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::time::Instant;
-
-/// How long a majority waits for the remaining voters after all of them have restarted.
-pub(crate) const FULL_RESTART_WAIT: Duration = Duration::from_secs(5);
 
 const ROUND_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -50,8 +49,14 @@ pub(crate) fn report(context: &Context) -> Option<Report> {
         Integrity::Unverified
     };
     let is_voter = membership.membership().voter_ids().any(|id| id == context.options.node_id.0);
+    let unreachable = context.self_check.lock().fitness().unreachable.unwrap_or_default();
+    let (failed, reached): (Vec<_>, Vec<_>) =
+        membership.membership().voter_ids().partition(|id| unreachable.contains(&NodeId(*id)));
+    let is_stuck = context.lacks_reports.load(Relaxed) && context.catch_up_target.lock().is_none();
     Some(Report {
         integrity,
+        is_isolated: is_stuck || failed.len() >= reached.len(),
+        history: context.image().recent_history(),
         vote: log.vote().map(|vote| *vote.leader_id()),
         last,
         committed: witness.committed,
@@ -141,13 +146,21 @@ impl Surveyor {
                 Err(error) => failures.push((id, error)),
             }
         }
-        let survey =
+        let mut survey =
             Survey { reports, configured: context.addresses.configured.keys().copied().collect() };
         cluster_check::handle_failures(
             context,
             &survey.voter_sets().into_iter().flatten().collect(),
             failures,
         );
+        // The log of another history is no evidence, and this node must not overwrite it.
+        let image = context.image();
+        let foreign = survey.reports.iter().filter(|(_, it)| image.diverges_from(&it.history));
+        let foreign = BTreeSet::from_iter(foreign.map(|(id, _)| *id));
+        if survey.is_majority(&foreign) {
+            context.evict(Evicted::Diverged(format!("nodes {foreign:?} have another history")));
+        }
+        survey.reports.retain(|id, _| !foreign.contains(id));
         context.evicted.borrow().is_none().then_some(survey)
     }
 
@@ -155,10 +168,20 @@ impl Surveyor {
     async fn round(&mut self) -> Option<Survey> {
         let survey = self.collect().await?;
         self.committed = self.committed.max(survey.committed());
-        if survey.overlaps_every_majority() {
+        let (context, overlaps) = (&self.context, survey.overlaps_every_majority());
+        context.lacks_reports.store(!overlaps, Relaxed);
+        if overlaps {
             self.majority_since.get_or_insert_with(Instant::now);
         }
-        let waited = self.majority_since.is_some_and(|at| at.elapsed() >= FULL_RESTART_WAIT);
+        let wait_ms = context.image().node_options(context.options.node_id).election_wait_ms;
+        let elapsed = self.majority_since.map(|at| at.elapsed());
+        let waited = elapsed
+            >= Some(Duration::from_millis(wait_ms.unwrap_or(context.options.election_wait_ms)));
+        let connected =
+            Some(survey.without_isolated()).filter(|it| waited && it.is_conclusive(true));
+        let survey = connected.unwrap_or(survey);
+        *context.waited_for_voters.lock() =
+            elapsed.filter(|_| !survey.missing().is_empty()).unwrap_or_default();
         let conclusive = survey.is_conclusive(waited);
         if conclusive {
             let target = survey.best_log().max(self.committed);

@@ -5,6 +5,7 @@
 //! the other voters. It then votes only for a log that is as up to date as the best of theirs,
 //! which has every committed entry that any of them has. It campaigns once its own log is.
 
+use crate::image::RecentHistory;
 use crate::quorum::types::{LeaderId, LogId, Membership};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,6 +34,11 @@ pub(crate) struct Report {
     pub(crate) membership: Membership,
     /// Whether it is a voter according to its own log. Nobody waits for a log that cannot lead.
     pub(crate) electable: bool,
+    /// It reaches too few voters to campaign.
+    #[serde(default)]
+    pub(crate) is_isolated: bool,
+    #[serde(default)]
+    pub(crate) history: RecentHistory,
 }
 
 /// The reports of one round by node id, including that of the surveying node.
@@ -78,6 +84,18 @@ impl Survey {
         let stayed_up =
             self.reports_of(&voters).any(|it| it.electable && it.integrity == Integrity::Verified);
         self.missing().is_empty() || (self.overlaps_every_majority() && (stayed_up || waited))
+    }
+
+    /// Whether the nodes include a majority of the voters.
+    pub(crate) fn is_majority(&self, nodes: &BTreeSet<u64>) -> bool {
+        self.voter_sets().iter().all(|voters| voters.intersection(nodes).count() > voters.len() / 2)
+    }
+
+    /// The survey as if the isolated nodes were switched off. Waiting for their logs would be futile.
+    pub(crate) fn without_isolated(&self) -> Self {
+        let mut reports = self.reports.clone();
+        reports.retain(|_, report| !report.is_isolated);
+        Self { reports, configured: self.configured.clone() }
     }
 
     /// The end of the best log that can be elected.

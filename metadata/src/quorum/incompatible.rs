@@ -12,7 +12,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt;
 use std::io;
 
-/// Why this release cannot continue with the cluster's metadata.
+/// Why this node cannot continue with the cluster's metadata.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Incompatible {
     /// A record that only another release can read.
@@ -36,6 +36,9 @@ pub(crate) enum Incompatible {
         /// The levels that this release supports.
         supported: FeatureLevels,
     },
+    /// An entry or a snapshot belongs to another history.
+    #[error("{0} does not continue the metadata that this node has applied")]
+    History(String),
 }
 
 impl Incompatible {

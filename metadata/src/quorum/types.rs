@@ -41,12 +41,19 @@ pub(crate) struct Peer {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Proposal {
     pub(crate) decided_on: MetadataOffset,
+    /// With `decided_on`, it identifies that image. From feature level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) history_id: Option<u64>,
     pub(crate) records: Vec<Fact>,
 }
 
 impl Proposal {
     pub(crate) fn new(decided_on: MetadataOffset, records: Vec<MetadataRecord>) -> Self {
-        Self { decided_on, records: records.into_iter().map(Fact::Known).collect() }
+        Self {
+            decided_on,
+            history_id: None,
+            records: records.into_iter().map(Fact::Known).collect(),
+        }
     }
 }
 

@@ -440,6 +440,16 @@ pub(crate) fn record() -> impl Strategy<Value = MetadataRecord> {
         ),
         mirror().prop_map(MetadataRecord::from),
         remote().prop_map(MetadataRecord::from),
+        any::<(u64, u64)>().prop_map(|(from, id)| super::HistoryExtended {
+            from: MetadataOffset(from),
+            id
+        }
+        .into()),
+        partition_id().prop_map(|id| super::MarkersChanged::Written(id).into()),
+        (partition_id(), any::<(u64, u64, i64)>()).prop_map(|(partition, (start, end, at_ms))| {
+            let losses = vec![super::AcceptedLoss { start, end, at_ms, ..Default::default() }];
+            super::LossesChanged { partition, losses }.into()
+        }),
         acl().prop_map(|acl| AclAdded { acl }.into()),
         acl().prop_map(|acl| AclRemoved { acl }.into()),
         vec(any::<u8>(), 0..9).prop_map(|key| DecoyKeyDrawn { key: key.into() }.into()),

@@ -2,7 +2,7 @@
 
 use super::{CleanupPolicy, RemoteLog, TopicCreated};
 use bytes::Bytes;
-use ottla_proto::{LeaderEpoch, MetadataOffset, NodeId, PartitionEpoch, TopicId};
+use ottla_proto::{LeaderEpoch, MetadataOffset, NodeId, PartitionEpoch, PartitionId, TopicId};
 use serde::{Deserialize, Serialize};
 
 /// The whole new state of one entry. `None` removes it.
@@ -25,7 +25,8 @@ pub struct DeletedTopic {
     pub deleted_at_ms: i64,
     /// By index. Empty unless it is restorable.
     pub partitions: Vec<DeletedPartition>,
-    /// An encoded `WriteMarkerRequest` for each transaction that ended while it was deleted.
+    /// An encoded `WriteMarkerRequest` for each transaction that ended while it was deleted, below feature
+    /// level 7.
     pub markers: Vec<Bytes>,
 }
 
@@ -47,6 +48,18 @@ pub struct DeletedPartition {
     pub partition_epoch: PartitionEpoch,
     pub unclean_epoch: Option<LeaderEpoch>,
     pub remote: Option<RemoteLog>,
+}
+
+/// Changes the markers that a partition of a deleted topic needs if the topic is restored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MarkersChanged {
+    /// `marker` is an encoded `WriteMarkerRequest` without partitions. `at` orders the markers.
+    Stored {
+        partition: PartitionId,
+        at: MetadataOffset,
+        marker: Bytes,
+    },
+    Written(PartitionId),
 }
 
 impl DeletedTopic {

@@ -16,7 +16,7 @@ use std::fmt;
 /// The newest record version of each level, starting with level 1. A new record version gets a
 /// new entry, unless no release contains the last entry yet. A level that only changes the
 /// coordinators' records repeats the previous version.
-const NEWEST_VERSIONS: [u8; 6] = [6, 9, 10, 12, 13, 14];
+const NEWEST_VERSIONS: [u8; 7] = [6, 9, 10, 12, 13, 14, 15];
 
 /// A feature level of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -88,6 +88,10 @@ impl FeatureLevel {
 
     /// From this level on there are conditional appends and key indexes.
     pub const KEYS: Self = Self(6);
+
+    /// From this level on the metadata identifies its history, and stores accepted losses and single
+    /// markers. Logs store their purge horizon, and a known loss needs an operator's consent.
+    pub const LOSS_TRACKING: Self = Self(7);
 
     /// The newest level that this release supports.
     #[expect(clippy::cast_possible_truncation, reason = "a handful")]

@@ -22,6 +22,8 @@ mod config;
 mod deleted;
 mod feature;
 mod group;
+mod history;
+mod loss;
 mod mirror;
 mod overrides;
 mod partition;
@@ -51,9 +53,13 @@ pub use config::{
     TopicSource, UNLIMITED, enables_tiering, ignored_option, is_discardable, is_kafka_option,
     node_option, node_options, topic_option, topic_options,
 };
-pub use deleted::{DeletedPartition, DeletedTopic, DeletedTopicChanged, DeletionState};
+pub use deleted::{
+    DeletedPartition, DeletedTopic, DeletedTopicChanged, DeletionState, MarkersChanged,
+};
 pub use feature::{FeatureLevel, FeatureLevelFinalised, FeatureLevels};
 pub use group::{GroupConfig, GroupConfigChanged};
+pub use history::HistoryExtended;
+pub use loss::{AcceptedLoss, LossKind, LossesChanged, MAX_HOLES};
 pub use mirror::{
     MIRRORED_OPTIONS, MirrorChanged, MirrorCheckpoint, MirrorLink, MirrorOptions, MirrorSource,
     MirroredGroups, MirroredTopic, StopReason,
@@ -81,7 +87,7 @@ use std::io::Cursor;
 /// The newest version that this release reads. A record is written in the oldest version that
 /// can express it, so that older nodes refuse only what they would misread. A new version
 /// needs an entry in `feature` too.
-pub const RECORD_VERSION: u8 = 14;
+pub const RECORD_VERSION: u8 = 15;
 
 /// The oldest version that this release reads.
 pub const OLDEST_RECORD_VERSION: u8 = 1;
@@ -142,6 +148,9 @@ const TIERING_VERSION: u8 = 13;
 
 /// First version with a cluster identity, and with the epoch of the last unclean election.
 const SAFE_RECOVERY_VERSION: u8 = 14;
+
+/// First version with history ids, accepted losses and single stored markers.
+const LOSS_TRACKING_VERSION: u8 = 15;
 
 /// One record of the metadata log.
 ///
@@ -206,6 +215,12 @@ pub enum MetadataRecord {
     RemoteChanged(Box<RemoteChanged>),
     /// What is kept of a deleted topic changed.
     DeletedTopicChanged(DeletedTopicChanged),
+    /// A marker of a deleted topic was stored, or those of a partition were written.
+    MarkersChanged(MarkersChanged),
+    /// A partition has lost records.
+    LossesChanged(LossesChanged),
+    /// Another controller has started to write.
+    HistoryExtended(HistoryExtended),
     /// Last record of a snapshot.
     SnapshotEnded(SnapshotEnded),
 }
@@ -272,6 +287,9 @@ impl MetadataRecord {
     fn version(&self) -> u8 {
         let options = self.topic_options();
         match self {
+            Self::MarkersChanged(_) | Self::LossesChanged(_) | Self::HistoryExtended(_) => {
+                LOSS_TRACKING_VERSION
+            }
             Self::DeletedTopicChanged(_) => SAFE_RECOVERY_VERSION,
             Self::TopicCreated(record) if record.renamed.is_some() => SAFE_RECOVERY_VERSION,
             _ if options.is_some_and(|it| {
@@ -428,6 +446,9 @@ from_each!(
     TopicGrown,
     TopicDeleted,
     DeletedTopicChanged,
+    MarkersChanged,
+    LossesChanged,
+    HistoryExtended,
     PartitionCreated,
     PartitionChanged,
     VoterDirectoryRecorded,

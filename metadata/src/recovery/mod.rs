@@ -15,7 +15,9 @@ use crate::image::Image;
 use crate::quorum::incompatible::Incompatible;
 use crate::quorum::storage::applied::{Applied, AppliedStore};
 use crate::quorum::storage::database::Databases;
-use crate::quorum::storage::files::{self, IMAGE, MetadataDir, SNAPSHOT, VOTE};
+use crate::quorum::storage::files::{
+    self, IMAGE, MetadataDir, RECOVERING, RESTORED, SNAPSHOT, Stored, VOTE,
+};
 use crate::quorum::storage::pin;
 use crate::quorum::storage::salvage::Salvage;
 use crate::quorum::storage::segments::Scan;
@@ -52,6 +54,25 @@ pub fn has_raft_log(dir: &MetadataDir) -> io::Result<bool> {
         || Scan::read(dir, u64::MAX)?.last().is_some())
 }
 
+/// Records that a stopped node's disks were restored from a snapshot. Until it has caught up, neither its
+/// votes nor its logs count as evidence of what was committed.
+///
+/// # Errors
+/// The system's error.
+pub fn mark_restored(dir: &MetadataDir) -> io::Result<()> {
+    dir.make_durable()?;
+    dir.store(RECOVERING, &())?;
+    dir.store(RESTORED, &())
+}
+
+/// Whether the node was marked as restored, and has not registered since.
+///
+/// # Errors
+/// The system's error.
+pub fn is_restored(dir: &MetadataDir) -> io::Result<bool> {
+    Ok(dir.load::<()>(RESTORED)? != Stored::Missing)
+}
+
 /// Reads the newest metadata that a stopped node still has.
 ///
 /// # Errors
@@ -69,7 +90,15 @@ pub fn read_remains(
     let (committed, mut state) = (salvage.witness.committed, salvage.base.clone());
     // Any entry may have been committed and acknowledged, so all of them count.
     for entry in &salvage.tail {
-        state_machine::replay(&mut state, entry.clone(), FeatureLevels::SUPPORTED)?;
+        match state_machine::replay(&mut state, entry.clone(), FeatureLevels::SUPPORTED) {
+            // The node had appended entries of another history before it stopped.
+            Err(error)
+                if matches!(Incompatible::within(&error), Some(Incompatible::History(_))) =>
+            {
+                break;
+            }
+            result => result?,
+        };
     }
     let mut remains = Remains {
         identity: pin::read_pin(dir)?.intact().or(state.image.identity),

@@ -100,6 +100,8 @@ pub fn plan(request: &Request) -> Result<Plan, RecoveryError> {
     let seen = seen.filter(|id| *id < i64::MAX / 2).fold(image.next_producer_id, i64::max);
     image.next_producer_id = seen.saturating_add(PRODUCER_ID_MARGIN);
     image.offset.0 += OFFSET_MARGIN;
+    // Survivors must accept the new metadata, even if they have applied changes that it lacks.
+    image.history.clear();
     report.topics = image.topic_ids.keys().cloned().collect();
     report.deleted_topics = image.restorable().iter().map(|it| it.topic.name.clone()).collect();
     let image = Image::from_records(&image.to_records())
@@ -321,6 +323,13 @@ impl Planner<'_> {
         }
         if is_unclean && let Some(log) = self.image.remote_log_after_loss(id) {
             self.image.remote.logs.insert(id, Arc::new(log));
+        }
+        if is_unclean
+            && !eligible.is_empty()
+            && self.image.feature_level >= FeatureLevel::LOSS_TRACKING
+        {
+            let record = self.image.losses.with(id, crate::records::AcceptedLoss::default());
+            self.image.losses.0.insert(id, record.losses);
         }
         let epochs = logs.values().filter_map(|log| log.last_epoch);
         let epoch = epochs.fold(partition.leader_epoch, Ord::max);

@@ -187,6 +187,8 @@ impl Cluster {
             directory_id: DirectoryId(uuid::Uuid::from_u128(id.0.into())),
             incarnation_id: IncarnationId::random(),
             previous_broker_epoch: None,
+            is_restored: false,
+            election_wait_ms: 5_000,
             dir: MetadataDir {
                 shared: Shared::new(Arc::new(RealVfs)),
                 path: self.dir(id).join("metadata"),

@@ -50,7 +50,7 @@ async fn in_the_log_it_stops_the_start() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let image = with_history(dir.path()).await;
     let records = vec![Fact::Known(broker(3, 4)), newer(&broker(4, 5))];
-    let proposal = Proposal { decided_on: MetadataOffset(3), records };
+    let proposal = Proposal { history_id: None, decided_on: MetadataOffset(3), records };
     let held = Entry { log_id: log_id(1, 3), payload: EntryPayload::Normal(proposal) };
     let (mut log, machine) = open(dir.path());
     log.blocking_append([held.clone()]).await.expect("appends");
@@ -139,7 +139,11 @@ async fn in_what_is_replicated_it_stops_whoever_has_to_apply_it() {
     let raft = leader.metadata.context.raft.get().expect("has joined");
     let decided_on = leader.metadata.image().offset;
     assert_eq!(decided_on.0, before.header.expect("always").metadata_offset);
-    let proposal = Proposal { decided_on, records: vec![newer(&broker(9, decided_on.0 + 1))] };
+    let proposal = Proposal {
+        history_id: None,
+        decided_on,
+        records: vec![newer(&broker(9, decided_on.0 + 1))],
+    };
     let _ = raft.client_write(proposal).await.expect_err("nobody can apply it");
     let stop =
         cluster.nodes.values().map(|node| async { (node.id, node.metadata.evicted().await) });

@@ -46,6 +46,7 @@ impl World {
             listeners: Default::default(),
             levels: FeatureLevels::SUPPORTED,
             previous_broker_epoch: None,
+            is_restored: false,
             previous_stream_open: false,
         }));
         self.decide(Command::Heartbeat(Heartbeat {

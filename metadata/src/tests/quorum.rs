@@ -212,6 +212,7 @@ async fn a_second_process_is_refused_while_the_first_lives() {
             kafka_endpoint: None,
             listeners: Vec::new(),
             previous_broker_epoch: None,
+            is_restored: false,
         };
         let status = client.register_broker(request).await.expect_err("is refused");
         let error = ApiError::from_status(&status);

@@ -58,6 +58,9 @@ pub(super) fn encode(
     to.gauge(("partitions_under_min_isr", help, None), counts.under_min_isr)?;
     let help = "Partitions without a leader; reported by the active controller";
     to.gauge(("partitions_leaderless", help, None), counts.leaderless)?;
+    let help = "Losses of records that were accepted in the last 30 days; reported by the active controller";
+    let losses = image.recent_losses(metadata.clock().now_ms()).filter(|_| active);
+    to.gauge(("accepted_losses", help, None), losses.count() as u64)?;
     to.gauge(
         ("controller_active", "1 if this node is the active controller", None),
         u64::from(active),

@@ -696,6 +696,9 @@ pub struct RegisterBrokerRequest {
     /// Its named listeners. Stored from feature level 5 on.
     #[prost(message, repeated, tag = "11")]
     pub listeners: ::prost::alloc::vec::Vec<super::super::v1::Listener>,
+    /// An operator has restored its disks from a snapshot since it last registered.
+    #[prost(bool, tag = "12")]
+    pub is_restored: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RegisterBrokerResponse {
@@ -914,7 +917,7 @@ pub struct AdministerRequest {
     /// As the node got it.
     #[prost(
         oneof = "administer_request::Call",
-        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 11, 12, 13, 30, 31, 32, 40, 50, 70, 71, 72, 14"
+        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 11, 12, 13, 30, 31, 32, 40, 50, 80, 70, 71, 72, 14"
     )]
     pub call: ::core::option::Option<administer_request::Call>,
     /// The metadata from which the node derived the call. The controller rejects the call if that has
@@ -968,6 +971,8 @@ pub mod administer_request {
         /// A `RemoteCommand`, in the same way.
         #[prost(bytes, tag = "50")]
         Remote(::prost::bytes::Bytes),
+        #[prost(message, tag = "80")]
+        AcceptLoss(super::super::super::v1::AcceptLossRequest),
         #[prost(message, tag = "70")]
         PurgeTopic(super::super::super::v1::PurgeTopicRequest),
         #[prost(message, tag = "71")]
@@ -996,7 +1001,7 @@ pub struct AdministerResponse {
     /// Of the same kind as the call.
     #[prost(
         oneof = "administer_response::Answer",
-        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 11, 12, 13, 30, 31, 32, 40, 50, 70, 71, 72, 14"
+        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 11, 12, 13, 30, 31, 32, 40, 50, 80, 70, 71, 72, 14"
     )]
     pub answer: ::core::option::Option<administer_response::Answer>,
 }
@@ -1043,6 +1048,8 @@ pub mod administer_response {
         Mirror(super::super::super::v1::AlterMirrorResponse),
         #[prost(message, tag = "50")]
         Remote(super::RemoteResponse),
+        #[prost(message, tag = "80")]
+        AcceptLoss(super::super::super::v1::AcceptLossResponse),
         #[prost(message, tag = "70")]
         PurgeTopic(super::super::super::v1::PurgeTopicResponse),
         #[prost(message, tag = "71")]
@@ -1770,6 +1777,9 @@ pub struct OffsetValue {
     /// A client committed it while the topic was a mirror's copy, with this `adopted_at`.
     #[prost(uint64, optional, tag = "6")]
     pub standby: ::core::option::Option<u64>,
+    /// The offset accounts for the partition's losses up to this leader epoch. From feature level 7.
+    #[prost(uint32, tag = "7")]
+    pub loss_epoch: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PendingValue {
@@ -1879,6 +1889,11 @@ pub struct AppendEntriesRequest {
     pub payload: ::prost::bytes::Bytes,
     #[prost(bytes = "bytes", tag = "4")]
     pub sender: ::prost::bytes::Bytes,
+    /// The metadata that the leader has applied. From feature level 7.
+    #[prost(uint64, tag = "5")]
+    pub applied_offset: u64,
+    #[prost(fixed64, optional, tag = "6")]
+    pub history_id: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendEntriesResponse {
@@ -2612,6 +2627,9 @@ pub struct Append {
     /// The leader's spans of writes that are in it and traced, as W3C traceparents.
     #[prost(string, repeated, tag = "8")]
     pub trace_parents: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The leader's log may lack tombstones and markers below this offset. From feature level 7.
+    #[prost(uint64, tag = "9")]
+    pub purge_horizon: u64,
 }
 /// What the record batches of the partition's next Append begin with: large ones are cut, so
 /// that others need not wait until all of it has passed.
@@ -2762,6 +2780,47 @@ pub struct ReadReplicaResponse {
     pub producers: ::prost::bytes::Bytes,
     #[prost(uint64, tag = "4")]
     pub producers_offset: u64,
+    /// The replica may lack tombstones and markers below this offset.
+    #[prost(uint64, tag = "5")]
+    pub purge_horizon: u64,
+    /// Compaction has applied the tombstones and markers below this offset.
+    #[prost(uint64, tag = "6")]
+    pub compacted_to: u64,
+    /// Without batches: the next offset that the replica may have.
+    #[prost(uint64, optional, tag = "7")]
+    pub next_offset: ::core::option::Option<u64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HashRecordsRequest {
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub partition: ::core::option::Option<PartitionKey>,
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+    /// The first batch is read even if it is larger.
+    #[prost(uint32, tag = "4")]
+    pub max_bytes: u32,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HashRecordsResponse {
+    /// What a read_committed consumer gets between the two offsets.
+    #[prost(message, repeated, tag = "1")]
+    pub records: ::prost::alloc::vec::Vec<RecordHash>,
+    /// The requested offset, or the start of the local log if that is higher.
+    #[prost(uint64, tag = "2")]
+    pub start_offset: u64,
+    #[prost(uint64, tag = "3")]
+    pub end_offset: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecordHash {
+    #[prost(uint64, tag = "1")]
+    pub offset: u64,
+    #[prost(fixed64, optional, tag = "2")]
+    pub key: ::core::option::Option<u64>,
+    #[prost(fixed64, optional, tag = "3")]
+    pub value: ::core::option::Option<u64>,
 }
 /// Generated client implementations.
 pub mod replication_service_client {
@@ -2912,6 +2971,17 @@ pub mod replication_service_client {
             let path = "/ottla.internal.v1.ReplicationService/ReadReplica";
             crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
+        /// Hashes committed records of a replica, for a node that compares its own with them.
+        pub async fn hash_records(
+            &mut self,
+            request: impl tonic::IntoRequest<super::HashRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::HashRecordsResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.internal.v1.ReplicationService/HashRecords";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
     }
 }
 /// Generated server implementations.
@@ -2954,6 +3024,14 @@ pub mod replication_service_server {
             request: tonic::Request<super::ReadReplicaRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ReadReplicaResponse>,
+            tonic::Status,
+        >;
+        /// Hashes committed records of a replica, for a node that compares its own with them.
+        async fn hash_records(
+            &self,
+            request: tonic::Request<super::HashRecordsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::HashRecordsResponse>,
             tonic::Status,
         >;
     }
@@ -3102,6 +3180,13 @@ pub mod replication_service_server {
                     };
                     crate::unary::serve(config, req, &self.inner, |it, req| it.read_replica(req))
                 }
+                "/ottla.internal.v1.ReplicationService/HashRecords" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.hash_records(req))
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -3241,6 +3326,9 @@ pub struct ShareQueueValue {
     pub cancelled: u64,
     #[prost(uint64, tag = "15")]
     pub redriven_for_others: u64,
+    /// The queue accounts for the partition's losses up to this leader epoch. From feature level 7.
+    #[prost(uint32, tag = "16")]
+    pub loss_epoch: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareBindingsValue {

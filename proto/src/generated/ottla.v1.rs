@@ -5614,6 +5614,43 @@ pub mod topic_option {
         }
     }
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AcceptLossRequest {
+    /// Entries of an earlier response. One that no longer applies is ignored. Without any, nothing changes.
+    #[prost(message, repeated, tag = "1")]
+    pub accept: ::prost::alloc::vec::Vec<PartitionLoss>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AcceptLossResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub accepted: ::prost::alloc::vec::Vec<PartitionLoss>,
+    /// What partitions still wait for; at most 10,000 entries.
+    #[prost(message, repeated, tag = "3")]
+    pub pending: ::prost::alloc::vec::Vec<PartitionLoss>,
+}
+/// Records that no running replica has.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PartitionLoss {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    #[prost(uint32, tag = "3")]
+    pub leader_epoch: u32,
+    #[prost(uint64, tag = "4")]
+    pub start_offset: u64,
+    /// The records from the start up to this offset are known to have existed.
+    #[prost(uint64, tag = "5")]
+    pub end_offset: u64,
+    /// The partition has no leader. Any later records are lost too, and new ones reuse their offsets.
+    #[prost(bool, tag = "6")]
+    pub is_tail: bool,
+    /// The replicas that are unavailable, and may have the records.
+    #[prost(uint64, repeated, tag = "7")]
+    pub absent_nodes: ::prost::alloc::vec::Vec<u64>,
+}
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum ElectionType {
@@ -5864,6 +5901,17 @@ pub mod topic_service_client {
             let path = "/ottla.v1.TopicService/ElectLeader";
             crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
+        /// Lists the records that partitions wait for, or gives them up. Requires feature level 7.
+        pub async fn accept_loss(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AcceptLossRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AcceptLossResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.TopicService/AcceptLoss";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
         pub async fn list_topics(
             &mut self,
             request: impl tonic::IntoRequest<super::ListTopicsRequest>,
@@ -5986,6 +6034,14 @@ pub mod topic_service_server {
             request: tonic::Request<super::ElectLeaderRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ElectLeaderResponse>,
+            tonic::Status,
+        >;
+        /// Lists the records that partitions wait for, or gives them up. Requires feature level 7.
+        async fn accept_loss(
+            &self,
+            request: tonic::Request<super::AcceptLossRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AcceptLossResponse>,
             tonic::Status,
         >;
         async fn list_topics(
@@ -6160,6 +6216,13 @@ pub mod topic_service_server {
                         max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
                     crate::unary::serve(config, req, &self.inner, |it, req| it.elect_leader(req))
+                }
+                "/ottla.v1.TopicService/AcceptLoss" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.accept_loss(req))
                 }
                 "/ottla.v1.TopicService/ListTopics" => {
                     let config = crate::unary::ServerConfig {

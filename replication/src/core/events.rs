@@ -54,6 +54,11 @@ pub enum Event {
         /// The stage that ordered it.
         stage: Stage,
     },
+    /// The follower's log cannot be continued, and must be copied again (see `rebuild`).
+    Obsolete {
+        /// The stage of the [`Effect::Copy`] that showed it.
+        stage: Stage,
+    },
     /// Everything below is on stable storage.
     Synced {
         /// End of the synced part.

@@ -117,6 +117,11 @@ impl Follower {
             Event::Copied { stage, end } if stage == local.stage => {
                 self.on_copied(local, end, out);
             }
+            Event::Obsolete { stage } if stage == local.stage => {
+                // The next session learns where the leader's log starts.
+                self.phase = Phase::Settling;
+                out.push(Effect::Reset { stage: local.next_stage(), start: 0 });
+            }
             Event::CopyRejected { stage } if stage == local.stage => self.pause(local, now, out),
             _ => {}
         }

@@ -14,6 +14,7 @@
 //! Why no acknowledged record is lost, and which script tests each rule:
 //! `docs/replication-protocol.md`.
 
+pub(crate) mod comparison;
 mod deletions;
 mod events;
 mod follower;
@@ -21,6 +22,8 @@ mod leader;
 mod local;
 mod parked;
 mod progress;
+pub(crate) mod rebuild;
+pub(crate) mod repair;
 mod replica;
 mod standing;
 mod types;

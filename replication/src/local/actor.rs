@@ -91,7 +91,7 @@ impl Actor {
         };
         let view = View::clone(&view);
         let config = ReplicaConfig { me: context.node_id, retry_backoff: millis(RETRY_BACKOFF) };
-        let watermark = watermarks::restore(&context, partition.id, &log, view.clean_since).await;
+        let watermark = watermarks::restore(&context, partition.id, &log, &view).await;
         let state = ops::inspect(&log);
         let (mut replica, effects) =
             Replica::open(config, state, watermark.offset, view, context.clock.now());
@@ -259,7 +259,11 @@ impl Actor {
                 let log_start = incoming.log_start;
                 let event = Event::Data { of, base, end, watermark, log_start };
                 let effects = self.replica.step(event, self.context.clock.now());
-                let payload = CopiedBatches { batches: incoming.batches, credit: incoming.credit };
+                let payload = CopiedBatches {
+                    batches: incoming.batches,
+                    credit: incoming.credit,
+                    purge_horizon: incoming.purge_horizon,
+                };
                 self.apply(effects, Some(Payload::Copy(payload)));
             }
         }
@@ -369,6 +373,13 @@ impl Actor {
             }
             Done::StartRaised => self.on_start_raised(),
             Done::Rewound => {}
+            Done::Obsolete(stage) => {
+                tracing::warn!(
+                    partition = self.context.name(self.partition.id),
+                    "REPLICA_REBUILT: it missed deletions that the leader has purged"
+                );
+                self.step(Event::Obsolete { stage });
+            }
             Done::Wrote { stage, epoch, end, mut writes } => {
                 for written in &mut writes {
                     if let Ok((base, _)) = written.place {
@@ -492,7 +503,14 @@ impl Actor {
             let _ = work.await;
         }
         let log = Arc::clone(&self.log);
-        match blocking(move || log.close()).await {
+        let is_cleared = self.published.was_in_sync && log.has_lost_tail();
+        let close = move || {
+            if is_cleared {
+                log.clear_suspicion()?;
+            }
+            log.close()
+        };
+        match blocking(close).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => self.context.fail(&self.partition, &error.to_string()),
             Err(error) => self.context.fail(&self.partition, &error.to_string()),

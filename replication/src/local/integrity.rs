@@ -1,6 +1,7 @@
 //! Keeps this node's stored data intact: `scrubber` and `removals` find damage, and `repair` fixes it.
 
 mod copies;
+mod divergence;
 mod removals;
 mod repair;
 mod scrubber;
@@ -14,7 +15,11 @@ const MAX_PROBLEMS: usize = 20;
 
 /// Scrubs and repairs until the node stops. Nothing here changes a log after this returns.
 pub(crate) async fn run(context: Arc<Context>) {
-    let checks = futures::future::join(scrubber::run(&context), removals::run(&context));
+    let checks = futures::future::join3(
+        scrubber::run(&context),
+        divergence::run(&context),
+        removals::run(&context),
+    );
     tokio::join!(context.stop.run_until_cancelled(checks), repair::run(&context));
 }
 
@@ -34,6 +39,14 @@ pub(crate) fn report(context: &Context) -> Integrity {
                 report.problems.push(format!("{} {problem}", context.name(partition.id)));
             }
         };
+        partition.divergence.lock().iter().cloned().for_each(&mut add);
+        if let Some(hole) = partition.holes.lock().first() {
+            add(format!(
+                "has no intact copy of offsets {} to {} on a running node: see `ottla cluster accept-loss`",
+                hole.start,
+                hole.end - 1
+            ));
+        }
         if let Some(damage) = log.damage().first() {
             let end = log.segment_ends().into_iter().find(|end| *end >= damage.offset);
             let next = end.map(|end| format!("; the next segment starts at offset {}", end + 1));
@@ -53,7 +66,9 @@ pub(crate) fn report(context: &Context) -> Integrity {
         if let Some(from) = status.rejected_truncation {
             add(format!("keeps committed records from offset {from} that its leader lacks"));
         }
-        if log.is_suspect() && !status.was_in_sync {
+        if log.has_lost_tail() && status.leader.is_none() && !status.was_in_sync {
+            add("may have lost records, and waits for a complete replica or for `ottla cluster accept-loss`".to_owned());
+        } else if log.is_suspect() && !status.was_in_sync {
             add("may have lost records, and waits for the other replicas".to_owned());
         }
     }

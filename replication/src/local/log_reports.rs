@@ -1,9 +1,9 @@
 //! Describes the logs of leaderless partitions to the controller, which compares them to elect a
 //! leader. The controller does not store reports, so they are repeated until there is one.
-//! A leader resigns by reporting its own log as suspect.
+//! A leader resigns by reporting its own log as suspect, and reports the holes that it cannot repair.
 
 use crate::core::ReplicaStatus;
-use crate::local::Context;
+use crate::local::{Context, watermarks};
 use ottla_metadata::controller::{
     LogCondition, LogSummary, MAX_REPORTED_EPOCHS, MAX_REPORTED_LOGS,
 };
@@ -30,7 +30,8 @@ async fn report(context: &Context) {
     loop {
         sleep(LINGER).await;
         let round = Instant::now();
-        let logs = leaderless(context, started.elapsed() >= context.limits().election_wait);
+        let waited = started.elapsed() + context.cluster.waited_for_voters();
+        let logs = leaderless(context, waited >= context.limits().election_wait);
         if logs.is_empty() {
             context.leaderless.notified().await;
             backoff = LINGER;
@@ -58,12 +59,18 @@ fn leaderless(context: &Context, has_waited: bool) -> Vec<(PartitionId, LogSumma
         let has_resigned = partition.resigned_in.lock().is_some_and(|epoch| {
             status.leader_epoch == if status.leader.is_some() { epoch } else { epoch.next() }
         });
-        if status.leader.is_some() && !has_resigned {
+        let holes = partition.leading().map(|_| partition.holes.lock().clone()).unwrap_or_default();
+        if status.leader.is_some() && !has_resigned && holes.is_empty() {
             return None;
         }
         let log = partition.log()?;
         let tail = log.recent_epochs(MAX_REPORTED_EPOCHS);
         let mut summary = summary(&status, tail, log.is_suspect(), has_waited);
+        (summary.holes, summary.time_ms) = (holes, context.cluster.clock().now_ms());
+        if summary.condition == LogCondition::Suspect {
+            summary.has_lost_tail = log.has_lost_tail();
+            summary.committed = summary.committed.max(watermarks::previous(context, partition.id));
+        }
         if has_resigned {
             summary.condition = LogCondition::Suspect;
         }
@@ -84,5 +91,5 @@ pub(crate) fn summary(
         (false, false) => LogCondition::Reopened,
     };
     let (leader_epoch, committed) = (status.leader_epoch, status.protected);
-    LogSummary { leader_epoch, end, epochs, committed, condition, has_waited }
+    LogSummary { leader_epoch, end, epochs, committed, condition, has_waited, ..Default::default() }
 }

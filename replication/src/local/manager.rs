@@ -209,6 +209,7 @@ fn settle(context: &Arc<Context>, image: &Image, id: PartitionId, start: Option<
         renamed_at,
         rewind,
         key_index,
+        tracks_purges: image.feature_level >= FeatureLevel::LOSS_TRACKING,
         keeps_tombstones: partition.isr.len() < partition.replicas.len(),
         ..log_config(&topic.config)
     };

@@ -215,6 +215,7 @@ async fn open(
     let has_returned = context.leaving.take_returned(id);
     let mode =
         if context.clean_start && !has_returned { OpenMode::Clean } else { OpenMode::Recover };
+    let expected = super::watermarks::expected(context, id);
     let mut told = false;
     loop {
         let slot = tokio::select! {
@@ -225,7 +226,7 @@ async fn open(
         let (commits, path) = (context.journal(place.directory).await, place.path.clone());
         let opened = blocking(move || {
             let commits = commits?;
-            let (log, recovery) = commits.journal.open_log(&path, config, mode)?;
+            let (log, recovery) = commits.journal.open_log(&path, config, mode, expected)?;
             log.remove_unused_key_index();
             Ok((log, recovery, commits))
         });

@@ -4,11 +4,12 @@
 //! restart, a log that no longer has them is known to be damaged, and a follower does not truncate
 //! them. Without the file, readers wait for a new high watermark.
 
-use crate::core::ReplicaStatus;
+use crate::core::{Durability, ReplicaStatus, View};
 use crate::local::Context;
 use crate::local::state::health::Watermark;
 use ottla_commitlog::vfs::Vfs;
-use ottla_commitlog::{Log, checkpoint};
+use ottla_commitlog::{Expected, Log, checkpoint};
+use ottla_metadata::records;
 use ottla_proto::PartitionId;
 use ottla_proto::{LeaderEpoch, Offset, TopicId};
 use std::collections::{BTreeMap, HashMap};
@@ -25,8 +26,14 @@ pub(crate) const FILE: &str = "replication-offset-checkpoint";
 const WRITE_EVERY: Duration = Duration::from_secs(5);
 
 impl Watermark {
-    fn of((status, log): (ReplicaStatus, &Arc<Log>)) -> Self {
-        let (offset, epoch) = (status.high_watermark, status.watermark_epoch);
+    fn of(status: ReplicaStatus, log: &Log, is_durable: bool) -> Self {
+        // A follower outside the ISR may know that records are committed before it has synced them.
+        let offset = if is_durable {
+            status.high_watermark.min(status.synced)
+        } else {
+            status.high_watermark
+        };
+        let epoch = status.watermark_epoch;
         Self { offset, epoch, record_epoch: epoch.and(epoch_before(log, offset)) }
     }
 }
@@ -35,13 +42,36 @@ fn epoch_before(log: &Log, offset: Offset) -> Option<LeaderEpoch> {
     log.epoch_of(offset.checked_sub(1)?)
 }
 
+fn is_durable(context: &Context, id: PartitionId) -> bool {
+    context
+        .image()
+        .topics
+        .get(&id.topic)
+        .is_some_and(|it| it.config.durability == records::Durability::Disk)
+}
+
+/// The watermark of the previous run, or 0 if an unclean election has revoked it.
+pub(crate) fn previous(context: &Context, id: PartitionId) -> Offset {
+    let revoked = context.image().partitions.get(&id).and_then(|it| it.unclean_epoch);
+    let stored = context.old_watermarks.lock().get(&id).copied();
+    stored.filter(|it| it.epoch.is_some() && it.epoch >= revoked).map_or(0, |it| it.offset)
+}
+
+/// What the recovery of a log may assume.
+pub(crate) fn expected(context: &Context, id: PartitionId) -> Expected {
+    Expected {
+        synced: if is_durable(context, id) { previous(context, id) } else { 0 },
+        max_epoch: context.image().partitions.get(&id).map(|it| it.leader_epoch),
+    }
+}
+
 /// The watermark that a newly opened log starts with. Marks the log as suspect if it lacks records
 /// that it had committed.
 pub(crate) async fn restore(
     context: &Context,
     id: PartitionId,
     log: &Arc<Log>,
-    clean_since: Option<LeaderEpoch>,
+    view: &View,
 ) -> Watermark {
     let stored = context.old_watermarks.lock().get(&id).copied().unwrap_or_default();
     let (end, offset) = (log.bounds().end, stored.offset);
@@ -50,12 +80,17 @@ pub(crate) async fn restore(
         return if log.is_suspect() { Watermark { epoch: None, ..stored } } else { stored };
     }
     // An unclean election since then explains it.
-    if stored.epoch.is_none() || stored.epoch >= clean_since {
+    if stored.epoch.is_none() || stored.epoch >= view.clean_since {
         let (log, reason) = (
             Arc::clone(log),
             format!("it lacks committed records below offset {offset}, and ends at {end}"),
         );
-        if let Ok(Err(error)) = ottla_host::blocking(move || log.mark_suspect(&reason)).await {
+        let mark = if view.durability == Durability::Disk && end < offset {
+            Log::mark_tail_lost
+        } else {
+            Log::mark_suspect
+        };
+        if let Ok(Err(error)) = ottla_host::blocking(move || mark(&log, &reason)).await {
             tracing::warn!(partition = %id, %error, "failed to record that a log is suspect");
         }
     }
@@ -119,7 +154,13 @@ fn encode(context: &Context) -> String {
     }
     for partition in context.all_partitions() {
         let old = || context.old_watermarks.lock().get(&partition.id).copied();
-        let current = partition.status().zip(partition.log()).map(Watermark::of);
+        // So does a suspect one, until it is in sync again.
+        let current = partition
+            .status()
+            .zip(partition.log())
+            .filter(|(status, log)| status.was_in_sync || !log.is_suspect());
+        let current = current
+            .map(|(status, log)| Watermark::of(status, log, is_durable(context, partition.id)));
         lines.extend(current.or_else(old).map(|line| (partition.id, line)));
     }
     let mut text = String::new();

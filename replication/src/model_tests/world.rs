@@ -137,6 +137,7 @@ impl World {
             listeners: Default::default(),
             levels: FeatureLevels::SUPPORTED,
             previous_broker_epoch: stopped,
+            is_restored: false,
             previous_stream_open: false,
         }));
         match reply {

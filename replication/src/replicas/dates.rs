@@ -3,12 +3,30 @@
 use super::places;
 use crate::api::INVALID_RECORDS;
 use ottla_commitlog::format::{Record, ValidBatch};
+use ottla_host::{ClusterClock, wall_clock_ms};
 use ottla_metadata::records::{TimestampType, TopicConfig};
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason;
 
-/// Checks a batch's timestamps against the topic's options.
-pub(super) fn check(
+/// Checks a batch's timestamps. The error is retriable if it may result from stale readings of the other
+/// nodes' clocks, as after all machines have slept.
+pub(super) fn check_now(
+    topic: &str,
+    config: &TopicConfig,
+    batch: &ValidBatch,
+    clock: &ClusterClock,
+) -> Result<(), ApiError> {
+    check(topic, config, batch, clock.now_ms()).map_err(|error| {
+        if clock.has_just_jumped() && check(topic, config, batch, wall_clock_ms()).is_ok() {
+            let message =
+                "the leader's clock has jumped, and the other nodes have not confirmed it yet";
+            return ApiError::new(ErrorReason::LeaderNotAvailable, message);
+        }
+        error
+    })
+}
+
+fn check(
     topic: &str,
     config: &TopicConfig,
     batch: &ValidBatch,

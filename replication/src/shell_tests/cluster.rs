@@ -304,6 +304,7 @@ impl Machine {
             listeners: Default::default(),
             levels: FeatureLevels::SUPPORTED,
             previous_broker_epoch: None,
+            is_restored: false,
             previous_stream_open: false,
         }));
         let Ok(Reply::Registered { broker_epoch, .. }) = reply else {

@@ -3,6 +3,7 @@
 use super::{addresses, redundancy};
 use crate::Broker;
 use ottla_commitlog::data_dir::DirectoryState;
+use ottla_metadata::records::LossKind;
 use ottla_metadata::{Abstention, DiskState, Standing};
 use ottla_proto::health::*;
 use ottla_proto::v1::{self, HealthCondition};
@@ -43,6 +44,24 @@ impl Broker {
                 links.map(|(from, to)| format!("node {from} cannot reach node {to}")).collect(),
             );
             add(MISCONFIGURED, Vec::from_iter(redundancy::warning(&image)));
+            let clock = self.metadata.clock();
+            let mut losses = Vec::from_iter(image.recent_losses(clock.now_ms()));
+            losses.sort_by_key(|(.., loss)| std::cmp::Reverse(loss.at_ms));
+            let losses = Vec::from_iter(losses.into_iter().map(|(topic, index, loss)| {
+                format!(
+                    "{topic}-{index} ({})",
+                    name_offsets(loss.start, loss.end, loss.kind == LossKind::Tail)
+                )
+            }));
+            add(DATA_LOST, Vec::from_iter(name_partitions("accepted losses", &losses)));
+            if clock.confirmed_ms().is_none() && image.brokers.values().any(|it| it.fenced) {
+                add(
+                    NODE_DOWN,
+                    vec![
+                        "nothing expires by age, because too few nodes confirm the time".to_owned(),
+                    ],
+                );
+            }
             let listeners = image.brokers.iter().map(|(id, node)| (*id, node.all_listeners()));
             add(ADDRESS_CONFLICT, addresses::problems(listeners));
         }

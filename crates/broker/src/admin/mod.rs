@@ -53,7 +53,7 @@ macro_rules! controller_operations {
 
 controller_operations! {
     DeleteTopicRequest PurgeTopicRequest RestoreTopicRequest
-    CreatePartitionsRequest ElectLeaderRequest
+    CreatePartitionsRequest ElectLeaderRequest AcceptLossRequest
     ReassignPartitionsRequest CancelReassignmentsRequest DescribeQuorumRequest AddVoterRequest
     RemoveNodeRequest ReplaceDiskRequest DrainNodeRequest UpgradeFeaturesRequest
     AlterUserRequest DeleteUserRequest AlterAclsRequest

@@ -110,7 +110,7 @@ impl Produce {
                 batch.set_conditions(conditions);
             }
             if is_transactional {
-                check_markers_written(broker, &topic)?;
+                check_markers_written(broker, &topic, partition)?;
                 let transaction = TransactionRef {
                     id: transactional_id.into(),
                     adds_partition: self.adds_partition,
@@ -197,13 +197,15 @@ fn span(broker: &Broker, trace_parent: &str, topic: &str, partition: u32, record
 }
 
 /// A producer's next transaction must not merge with one that lacks its marker.
-fn check_markers_written(broker: &Broker, topic: &str) -> Result<(), ApiError> {
+fn check_markers_written(broker: &Broker, topic: &str, index: u32) -> Result<(), ApiError> {
     let image = broker.metadata.image();
-    let Some(id) = image.topic_ids.get(topic) else { return Ok(()) };
-    match image.deleted.contains_key(id) {
-        true => Err(ApiError::new(ErrorReason::LeaderNotAvailable, "the topic is being restored")),
-        false => image.mirrors.check_markers_written(*id),
+    let Some(&topic) = image.topic_ids.get(topic) else { return Ok(()) };
+    let id = ottla_proto::PartitionId { topic, index };
+    if image.awaits_markers(id) || !broker.replicas.interrupted_transactions(id).is_empty() {
+        let message = "the partition is ending its earlier transactions after a restore or a loss";
+        return Err(ApiError::new(ErrorReason::LeaderNotAvailable, message));
     }
+    image.mirrors.check_markers_written(topic)
 }
 
 /// Fails unless the topic was promoted. Clients do not retry that error, so it must not result from

@@ -8,6 +8,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use ottla_coordinator::share::{DeadLetterOutcome, DeadLetterWrite, JobLog, Read, ReadFrom};
 use ottla_filter::Bindings;
+use ottla_metadata::image::Losses;
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, Offset, PartitionId};
 use parking_lot::Mutex;
@@ -43,7 +44,8 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) struct JobRecords {
     pub(super) partitions: Partitions,
     pub(super) authorizer: Arc<Authorizer>,
-    recent: Arc<Recent>,
+    /// The cache, and the losses that preceded its records.
+    recent: Arc<Mutex<(Losses, Arc<Recent>)>>,
     feeds: Arc<Feeds>,
     /// Limits the CPU and memory that counting takes from deliveries.
     counting: Arc<tokio::sync::Semaphore>,
@@ -94,6 +96,16 @@ impl JobRecords {
             large_letter,
             last_warning,
         }
+    }
+
+    /// Returns the cache. It is replaced after a loss, because new records reuse the offsets.
+    fn recent(&self) -> Arc<Recent> {
+        let mut recent = self.recent.lock();
+        let losses = &self.partitions.metadata.image().losses;
+        if recent.0 != *losses {
+            *recent = (losses.clone(), Arc::default());
+        }
+        Arc::clone(&recent.1)
     }
 
     fn warn_rate_limited(&self, partition: PartitionId, error: &ApiError) {
@@ -191,7 +203,7 @@ impl JobRecords {
         wait: Duration,
     ) -> BoxFuture<'static, Result<Vec<Arc<Chunk>>, ApiError>> {
         let this = self.clone();
-        async move { this.recent.ahead(id, offset, this.records(id, offset, READ_BYTES, wait)).await }.boxed()
+        async move { this.recent().ahead(id, offset, this.records(id, offset, READ_BYTES, wait)).await }.boxed()
     }
 
     /// Locates the first record at or after `offset`, and the end of the partition.
@@ -209,7 +221,7 @@ impl JobRecords {
         // A limit of one byte reads exactly one batch.
         let read = self.records(id, offset, 1, REQUEST_TIMEOUT);
         let read = self.outages.guard(&self.partitions, (id, offset), Box::pin(read));
-        match self.recent.get(id, offset, read).await {
+        match self.recent().get(id, offset, read).await {
             // Only a confirmed leader returns this: the record was deleted, or lost in an unclean
             // election.
             Err(error) if error.reason == R::OffsetOutOfRange => Ok(None),

@@ -7,6 +7,7 @@
 use super::admin::{coordinators, list_local};
 use crate::Broker;
 use crate::operation::{Call, Operation};
+use ottla_commitlog::ActiveProducer;
 use ottla_coordinator::transaction::{
     Abort, Describe, Marker, Producer, State, Transaction, TransactionalId,
 };
@@ -57,11 +58,20 @@ impl Operation for WriteTxnMarker<'_> {
             let message = "aborting a hanging transaction requires feature level 5";
             return Err(ApiError::new(R::FeatureLevelTooLow, message));
         }
-        // A higher epoch than that of the last marker could fence the producer's coordinator.
-        let coordinator_epoch = LeaderEpoch(u32::try_from(found.coordinator_epoch).unwrap_or(0));
-        let marker = Marker { producer, epoch: producer.epoch, commit: false, coordinator_epoch };
-        broker.markers.write_to(marker, partition).await
+        abort_hanging(broker, partition, &found).await
     }
+}
+
+pub(super) async fn abort_hanging(
+    broker: &Broker,
+    partition: PartitionId,
+    found: &ActiveProducer,
+) -> Result<(), ApiError> {
+    // A higher epoch than that of the last marker could fence the producer's coordinator.
+    let coordinator_epoch = LeaderEpoch(u32::try_from(found.coordinator_epoch).unwrap_or(0));
+    let producer = Producer { id: found.id, epoch: found.epoch };
+    let marker = Marker { producer, epoch: producer.epoch, commit: false, coordinator_epoch };
+    broker.markers.write_to(marker, partition).await
 }
 
 /// Returns true if a producer's open transaction in a partition is the one that a coordinator has
@@ -91,7 +101,7 @@ fn is_live(
     Err(ApiError::new(R::InvalidTransactionState, problem))
 }
 
-async fn abort_live(
+pub(super) async fn abort_live(
     broker: &Broker,
     id: &TransactionalId,
     deadline: Instant,
@@ -106,7 +116,7 @@ async fn abort_live(
 }
 
 /// Queries all coordinators for the transactional ids that may belong to a producer.
-async fn candidates(
+pub(super) async fn candidates(
     broker: &Broker,
     producer: Producer,
     deadline: Instant,

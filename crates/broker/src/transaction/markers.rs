@@ -5,6 +5,7 @@ use crate::operation::{Call, Operation};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
+use ottla_commitlog::ActiveProducer;
 use ottla_commitlog::format::{
     BatchHeader, EndTxnMarker, Premise, TxnOutcome, ValidBatch, decode_marker, encode_marker,
 };
@@ -80,7 +81,7 @@ impl Markers {
             image = current;
         }
         let mut by_topic = BTreeMap::<TopicId, BTreeSet<PartitionId>>::new();
-        for id in partitions.extract_if(.., |id| image.deleted.contains_key(&id.topic)) {
+        for id in partitions.extract_if(.., |id| image.awaits_markers(*id)) {
             by_topic.entry(id.topic).or_default().insert(id);
         }
         partitions.retain(|id| is_known(&image, id));
@@ -139,12 +140,16 @@ impl Markers {
         error.is_none_or(|error| error.reason == R::TransactionCoordinatorFenced)
     }
 
-    /// Writes the stored markers of a restored topic, in order. Returns whether all are written.
-    pub(crate) async fn write_stored(&self, image: &Image, markers: &[Bytes]) -> bool {
-        for bytes in markers {
+    /// Writes the stored markers of a restored partition, in order. Returns whether all are written.
+    pub(crate) async fn write_stored(&self, image: &Image, id: PartitionId) -> bool {
+        let stored =
+            Vec::from_iter(image.deleted[&id.topic].markers.iter().chain(image.markers_of(id)));
+        for bytes in stored {
             let request = internal::WriteMarkerRequest::decode(&bytes[..]);
             let Ok(Ok((marker, partitions))) = request.map(Marker::decode) else { continue };
-            if !self.write_at_leaders(image, marker, partitions).await.is_empty() {
+            // Below feature level 7, all partitions of a topic share one list.
+            let is_own = partitions.is_empty() || partitions.contains(&id);
+            if is_own && !self.write_at_leaders(image, marker, [id].into()).await.is_empty() {
                 return false;
             }
         }
@@ -244,7 +249,12 @@ impl Markers {
         let leader_epoch = Some(leading.ok_or_else(not_leader)?.leader_epoch);
         let deadline = Instant::now() + TIMEOUT;
         let options = ProduceOptions { leader_epoch, ..ProduceOptions::new(Acks::All, deadline) };
-        let batch = batch(marker, self.metadata.clock().now_ms())?;
+        // Otherwise it would commit an earlier transaction, whose own marker was lost.
+        let is_earlier =
+            |it: &ActiveProducer| it.id == marker.producer.id && it.epoch < marker.epoch;
+        let commit =
+            marker.commit && !self.replicas.interrupted_transactions(id).iter().any(is_earlier);
+        let batch = batch(Marker { commit, ..marker }, self.metadata.clock().now_ms())?;
         let written = match self.replicas.produce(topic, id.index, batch, options).await {
             Ok(ticket) => ticket.wait().await.map(drop),
             Err(error) => Err(error),

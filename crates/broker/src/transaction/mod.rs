@@ -2,6 +2,7 @@
 
 mod admin;
 mod admission;
+pub(crate) mod interrupted;
 mod manual_abort;
 mod markers;
 mod producer;

@@ -8,6 +8,7 @@ mod drain;
 mod features;
 mod info;
 mod integrity;
+mod loss;
 mod members;
 mod rebalance;
 pub(crate) mod restart;
@@ -45,6 +46,7 @@ pub(crate) enum Command {
     ReplaceDisk(members::ReplaceDisk),
     Drain(drain::Drain),
     Rebalance(rebalance::Rebalance),
+    AcceptLoss(loss::AcceptLoss),
     Features(features::Features),
     RestartCheck(restart::RestartCheck),
     DebugBundle(bundle::DebugBundle),
@@ -111,6 +113,7 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Remove(args) => members::remove(&args).await?,
         Command::ReplaceDisk(args) => members::replace_disk(&args).await?,
         Command::Drain(args) => return drain::run(&args).await,
+        Command::AcceptLoss(args) => loss::run(&args).await?,
         Command::Rebalance(args) => rebalance::run(&args).await?,
         Command::Features(args) => features::run(&args).await?,
         Command::RestartCheck(args) => return restart::run(&args).await,

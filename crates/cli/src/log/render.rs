@@ -100,6 +100,7 @@ fn kind_name(kind: FileKind) -> &'static str {
         FileKind::Epochs => "leader epochs",
         FileKind::Start => "log start offset",
         FileKind::Cleaner => "cleaner offset",
+        FileKind::PurgeHorizon => "purge horizon",
         FileKind::KeyIndex => "key index",
         FileKind::SegmentSizes => "sizes of compacted segments",
         FileKind::RecoveryPoint => "recovery point",

@@ -65,6 +65,7 @@ enum Command {
     Format(Box<format::Args>),
     Health(health::Args),
     Inventory(Box<recover::InventoryArgs>),
+    MarkRestored(Box<recover::MarkRestoredArgs>),
     /// Make this stopped node the only voter, after a majority of the voters was lost.
     ///
     /// Other voters are removed permanently, unless their --inventory is given. Changes that only
@@ -171,6 +172,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
         Some(Command::Health(args)) => return health::run(&args).await,
         Some(Command::Reference(args)) => return reference::run(&args),
         Some(Command::Inventory(args)) => return recover::inventory(&args),
+        Some(Command::MarkRestored(args)) => return recover::mark_restored(&args),
         Some(Command::RecoverQuorum(args)) => return recover::run(&args, false).await,
         Some(Command::RecoverLogs(args)) => return recover::run(&args, true).await,
         None => {}

@@ -1,4 +1,4 @@
-//! `ottla node inventory`, `recover-quorum` and `recover-logs`: offline recovery of the metadata.
+//! `ottla node inventory`, `mark-restored`, `recover-quorum` and `recover-logs`: offline recovery.
 
 use super::Options;
 use anyhow::Context as _;
@@ -29,6 +29,23 @@ pub(super) struct InventoryArgs {
     /// File to create. It must not exist.
     #[arg(long, value_name = "FILE")]
     output: PathBuf,
+
+    /// Output format.
+    #[arg(long, value_enum, default_value_t)]
+    format: Format,
+}
+
+/// Tell a stopped node that its disks were restored from a snapshot.
+///
+/// A node cannot detect this, and could make the cluster forget what was written since. Run this before
+/// its first start. Records that no other node has are given up. See docs/recovery.md.
+#[derive(clap::Args)]
+#[command(after_help = "\
+Examples:
+  ottla node mark-restored --config node-2.toml")]
+pub(super) struct MarkRestoredArgs {
+    #[command(flatten)]
+    options: Options,
 
     /// Output format.
     #[arg(long, value_enum, default_value_t)]
@@ -84,6 +101,17 @@ pub(super) fn inventory(args: &InventoryArgs) -> anyhow::Result<ExitCode> {
             output::line(&format!("wrote {path}: node {node_id}, {}", output::count(logs, "log")))?
         }
     }
+    Ok(ExitCode::SUCCESS)
+}
+
+pub(super) fn mark_restored(args: &MarkRestoredArgs) -> anyhow::Result<ExitCode> {
+    let config = args.options.load()?;
+    let node_id = config.node_id;
+    StoppedNode::open(config)?.mark_restored()?;
+    let text = format!(
+        "node {node_id} is marked as restored: it copies newer data from the other nodes, and loses what only it had"
+    );
+    args.format.print(|| text, || json!({ "node_id": node_id, "restored": true }))?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -7,7 +7,7 @@ use ottla_client::{Admin, Elected, Election, v1};
 use serde_json::json;
 
 /// Elect a partition's preferred leader, or, with --unclean, any live replica if the partition has
-/// no leader.
+/// no leader. `ottla cluster accept-loss` covers many partitions, and shows what they lose.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:

@@ -29,6 +29,8 @@ pub enum FileKind {
     TxnChecksum,
     /// The sizes of the compacted segments.
     SegmentSizes,
+    /// How far compaction has removed tombstones and markers.
+    PurgeHorizon,
     /// Marks a replica that may have lost records or producer state.
     Suspect,
     /// A part of the key index.
@@ -49,7 +51,10 @@ impl FileKind {
             crate::log::CLEANER_FILE => return Self::Cleaner,
             crate::log::RECOVERY_POINT_FILE => return Self::RecoveryPoint,
             crate::log::SIZES_FILE => return Self::SegmentSizes,
-            crate::log::SUSPECT_FILE | crate::log::PRODUCERS_LOST_FILE => return Self::Suspect,
+            crate::log::HORIZON_FILE => return Self::PurgeHorizon,
+            crate::log::SUSPECT_FILE
+            | crate::log::TAIL_LOST_FILE
+            | crate::log::PRODUCERS_LOST_FILE => return Self::Suspect,
             _ => {}
         }
         let Some((stem, extension)) = name.rsplit_once('.') else {

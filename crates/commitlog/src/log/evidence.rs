@@ -13,6 +13,14 @@ use std::sync::atomic::Ordering::Relaxed;
 pub(crate) const SUSPECT_FILE: &str = "suspect";
 pub(crate) const PRODUCERS_LOST_FILE: &str = "producers-lost";
 
+/// Accompanies [`SUSPECT_FILE`] if the evidence concerns the end of the log, which no repair restores.
+pub(crate) const TAIL_LOST_FILE: &str = "tail-lost";
+
+pub(super) fn write_tail_marker(vfs: &dyn Vfs, dir: &Path, reason: &str) -> Result<(), LogError> {
+    create(vfs, dir, TAIL_LOST_FILE)?;
+    write_marker(vfs, dir, reason)
+}
+
 pub(super) fn write_marker(vfs: &dyn Vfs, dir: &Path, reason: &str) -> Result<(), LogError> {
     tracing::warn!(dir = %dir.display(), reason, "REPLICA_SUSPECT: this log may have lost records");
     create(vfs, dir, SUSPECT_FILE)
@@ -41,11 +49,29 @@ impl Log {
         write_marker(self.vfs(), &self.dir, reason)
     }
 
-    /// Removes the mark, once the replica is in sync again.
+    /// Whether the log may end before records that it had acknowledged.
+    #[must_use]
+    pub fn has_lost_tail(&self) -> bool {
+        self.is_suspect() && self.has_lost_tail.load(Relaxed)
+    }
+
+    /// Marks the log as suspect because of where it ends.
+    ///
+    /// # Errors
+    /// As [`mark_suspect`](Self::mark_suspect).
+    pub fn mark_tail_lost(&self, reason: &str) -> Result<(), LogError> {
+        self.has_lost_tail.store(true, Relaxed);
+        self.mark_suspect(reason)?;
+        create(self.vfs(), &self.dir, TAIL_LOST_FILE)
+    }
+
+    /// Removes the marks, once the replica is in sync again.
     ///
     /// # Errors
     /// `Io`.
     pub fn clear_suspicion(&self) -> Result<(), LogError> {
+        self.remove_durably(TAIL_LOST_FILE)?;
+        self.has_lost_tail.store(false, Relaxed);
         self.remove_durably(SUSPECT_FILE)?;
         self.is_suspect.store(false, Relaxed);
         Ok(())
@@ -63,6 +89,7 @@ impl Log {
         let names =
             self.vfs().list(&self.dir).map_err(|error| LogError::io("list", &self.dir, error))?;
         self.is_suspect.store(names.iter().any(|name| name == SUSPECT_FILE), Relaxed);
+        self.has_lost_tail.store(names.iter().any(|name| name == TAIL_LOST_FILE), Relaxed);
         self.has_lost_producers
             .store(names.iter().any(|name| name == PRODUCERS_LOST_FILE), Relaxed);
         Ok(())

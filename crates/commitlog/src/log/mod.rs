@@ -39,6 +39,7 @@ mod compact;
 pub(crate) mod epochs;
 mod evidence;
 mod held;
+mod holes;
 mod index;
 pub(crate) mod journal;
 pub(crate) mod keys;
@@ -73,11 +74,12 @@ mod tests;
 
 pub use crate::config::MAX_OFFSET;
 pub use append::{AppendMode, MAX_APPEND_BYTES, detach};
-pub(crate) use compact::{CLEANER_FILE, SIZES_FILE, swap_range};
+pub(crate) use compact::{CLEANER_FILE, HORIZON_FILE, SIZES_FILE, swap_range};
 pub use compact::{Cleaner, Compacted, CompactionEnd, DEFAULT_KEY_MAP_BYTES, Dirtiness, Repair};
-pub(crate) use evidence::{PRODUCERS_LOST_FILE, SUSPECT_FILE};
+pub(crate) use evidence::{PRODUCERS_LOST_FILE, SUSPECT_FILE, TAIL_LOST_FILE};
 pub use held::Held;
-pub use opening::Recovery;
+pub use holes::Salvaged;
+pub use opening::{Expected, Recovery};
 pub use producer_state::Placement;
 pub(crate) use recovery_point::{RECOVERY_POINT_FILE, RecoveryPoint};
 pub use retention::Retained;
@@ -167,6 +169,7 @@ pub struct Log {
     damage: Mutex<BTreeMap<Offset, Damage>>,
     /// Whether the directory has the marker of `evidence`.
     is_suspect: AtomicBool,
+    has_lost_tail: AtomicBool,
     has_lost_producers: AtomicBool,
     /// Whether the log belongs to a partition, whose node repairs it.
     is_replica: bool,
@@ -204,6 +207,8 @@ struct State {
     depends_on_journal: bool,
     /// Everything below this offset is compacted.
     clean_to: Offset,
+    /// `None` until it has been stored.
+    purge_horizon: Option<Offset>,
     /// Compaction has met corrupt data.
     uncleanable: bool,
     /// The first error of a write or sync.

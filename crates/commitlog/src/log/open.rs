@@ -23,7 +23,7 @@ use super::segment::{Segment, base_of, log_path};
 
 use super::{Log, OpenMode, Slot, State, Unsynced, Writer, compact};
 
-use crate::log::opening::{Opening, Recovery};
+use crate::log::opening::{Expected, Opening, Recovery};
 use crate::producers::Producers;
 use crate::vfs::{Vfs, create_dir_durably};
 use crate::{LogConfig, LogError, Shared};
@@ -47,7 +47,7 @@ impl Log {
         config: LogConfig,
         mode: OpenMode,
     ) -> Result<(Self, Recovery), LogError> {
-        Self::open_as(shared, dir, config, mode, None)
+        Self::open_as(shared, dir, config, mode, None, Expected::default())
     }
 
     /// With `set_aside`, the log is a partition's replica: evidence of a loss is recorded, and bytes
@@ -58,6 +58,7 @@ impl Log {
         config: LogConfig,
         mode: OpenMode,
         set_aside: Option<&Path>,
+        expected: Expected,
     ) -> Result<(Self, Recovery), LogError> {
         let vfs = shared.vfs();
         if let Some(slot) = blank(vfs, dir)? {
@@ -76,11 +77,14 @@ impl Log {
                         reason,
                         "the log was not closed cleanly; recovering it"
                     );
-                    recover(&mut opening)?
+                    recover(&mut opening, expected)?
+                }
+                Ok(tail) if tail.last_epoch.is_some_and(|it| expected.rules_out(it)) => {
+                    recover(&mut opening, expected)?
                 }
                 tail => tail?,
             },
-            OpenMode::Recover => recover(&mut opening)?,
+            OpenMode::Recover => recover(&mut opening, expected)?,
         };
         let end = opening.settle_start(tail.end)?;
         let epochs = opening.epochs(&tail, end)?;
@@ -99,6 +103,7 @@ impl Log {
             unsynced: Unsynced::default(),
             depends_on_journal: false,
             clean_to: compact::read_clean(shared.vfs(), dir, end)?,
+            purge_horizon: compact::read_horizon(shared.vfs(), dir)?,
             uncleanable: false,
             offline: None,
         };
@@ -108,7 +113,9 @@ impl Log {
             log.load_markers()?;
             log.find_outdated()?;
         }
-        if recovery.segments_scanned > 0 {
+        if let Some((offset, reason)) = &recovery.hole {
+            log.record_damage(*offset, reason);
+        } else if recovery.segments_scanned > 0 {
             log.keep_recovered();
         }
         Ok((log, recovery))
@@ -137,6 +144,7 @@ impl Log {
             journal: None,
             damage: Mutex::default(),
             is_suspect: false.into(),
+            has_lost_tail: false.into(),
             has_lost_producers: false.into(),
             is_replica: false,
             keys: Default::default(),
@@ -159,6 +167,7 @@ impl State {
             unsynced: Unsynced::default(),
             depends_on_journal: false,
             clean_to: 0,
+            purge_horizon: None,
             uncleanable: false,
             offline: None,
         }

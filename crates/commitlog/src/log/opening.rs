@@ -26,6 +26,21 @@ use std::sync::Arc;
 /// Followers diverge in the last epochs. The scrubber checks the older ones.
 const CHECKED_BOUNDARIES: usize = 2;
 
+/// What a node knows about a replica's log from other sources.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Expected {
+    /// The log was durable below this offset, so no crash explains damage there.
+    pub synced: Offset,
+    /// No batch has a later leader epoch.
+    pub max_epoch: Option<LeaderEpoch>,
+}
+
+impl Expected {
+    pub(super) fn rules_out(self, epoch: LeaderEpoch) -> bool {
+        self.max_epoch.is_some_and(|max| epoch > max)
+    }
+}
+
 /// The segments on disk, and what is known of them while the log is opened.
 pub(super) struct Opening<'a> {
     pub(super) vfs: &'a dyn Vfs,
@@ -136,7 +151,9 @@ impl<'a> Opening<'a> {
             let from_the_start = tail.end <= self.start || epochs.covers(self.start);
             from_the_start
                 && unscanned.is_none_or(|last| epochs.epoch_of(tail.end - 1) == Some(last))
-                && (self.set_aside.is_none() || self.confirms_last_boundaries(epochs, tail.end))
+                && (self.set_aside.is_none()
+                    || self.recovery.hole.is_some()
+                    || self.confirms_last_boundaries(epochs, tail.end))
                 && match &tail.seen {
                     Some(seen) => epochs.agree_with(seen, tail.end),
                     None => tail.last_epoch.is_none_or(|last| {
@@ -262,6 +279,8 @@ pub struct Recovery {
     pub cut_bytes: u64,
     /// Why it was cut.
     pub reason: Option<String>,
+    /// The first damaged offset of the last segment before intact ones, and what is wrong with it.
+    pub hole: Option<(Offset, String)>,
     /// What is wrong with the finished segment before the last, if it is missing or not whole.
     /// Nothing was cut for it; reads of what is missing fail.
     pub damage: Option<String>,

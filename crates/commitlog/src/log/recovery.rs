@@ -3,7 +3,8 @@
 //! A segment is synced before the next one accepts data, so a crash can only have damaged the
 //! last one. That is read from its recovery point or its first byte on, and cut at the first
 //! batch that is not whole, in order and valid by its CRC. If no crash explains that batch, a
-//! replica becomes suspect.
+//! replica keeps it as a hole to repair, and continues with the next intact one. Without one, it cuts
+//! the batch and becomes suspect.
 //!
 //! A finished segment that is missing or does not reach the next one is damage that no crash
 //! explains. Nothing after it is cut, because it can still be read and may be the only copy.
@@ -12,12 +13,12 @@
 use super::epochs::Epochs;
 use super::index::Index;
 use super::recovery_point::{self, At};
-use super::segment::log_path;
+use super::segment::{Cursor, log_path};
 use super::walk::{SCAN_CHUNK_BYTES, WalkedBatch};
 use super::{Slot, evidence, salvage, torn};
 use crate::LogError;
-use crate::format::check_batch;
-use crate::log::opening::{Opening, Recovery, Tail};
+use crate::format::{BatchHeader, check_batch};
+use crate::log::opening::{Expected, Opening, Recovery, Tail, read_epochs};
 use crate::vfs::VfsFile as _;
 use ottla_proto::{LeaderEpoch, Offset};
 
@@ -29,7 +30,7 @@ struct Scan {
 }
 
 /// Finds the valid end of the log, cuts what follows, and syncs the rest.
-pub(super) fn recover(opening: &mut Opening<'_>) -> Result<Tail, LogError> {
+pub(super) fn recover(opening: &mut Opening<'_>, expected: Expected) -> Result<Tail, LogError> {
     // A name may be visible and not durable, if its directory's sync failed or was never
     // reached.
     opening.sync_dir()?;
@@ -52,14 +53,17 @@ pub(super) fn recover(opening: &mut Opening<'_>) -> Result<Tail, LogError> {
     opening.begin_segment(&slot.segment)?;
     let mut seen = Epochs::default();
     let begun_at = begin.good_bytes;
-    let scan = scan(opening, &slot, &mut seen, begin)?;
+    let scan = match opening.set_aside {
+        Some(_) => scan_past_holes(opening, &slot, &mut seen, begin, expected)?,
+        None => scan(opening, &slot, &mut seen, begin, &|_, _| Ok(false))?,
+    };
     opening.end_segment(&slot.segment);
     opening.recovery.segments_scanned += 1;
     opening.recovery.bytes_scanned += slot.size - begun_at;
     if let Some(reason) = scan.bad.clone() {
         if let Some(dir) = opening.set_aside {
             if !has_torn_tail(&slot, &scan)? {
-                evidence::write_marker(opening.vfs, opening.dir, "its tail was corrupt")?;
+                evidence::write_tail_marker(opening.vfs, opening.dir, "its tail was corrupt")?;
             }
             salvage::copy(
                 opening.vfs,
@@ -75,6 +79,52 @@ pub(super) fn recover(opening: &mut Opening<'_>) -> Result<Tail, LogError> {
     opening.slots.push(slot);
     let last_epoch = seen.last().or(scan.epoch);
     Ok(Tail { end: scan.next, seen: Some(seen), last_epoch })
+}
+
+/// Scans a replica's segment up to a torn write, or to damage that no intact batch follows.
+fn scan_past_holes(
+    opening: &mut Opening<'_>,
+    slot: &Slot,
+    seen: &mut Epochs,
+    mut from: Scan,
+    expected: Expected,
+) -> Result<Scan, LogError> {
+    let (vfs, dir) = (opening.vfs, opening.dir);
+    let recorded = read_epochs(vfs, dir)?.unwrap_or_default();
+    // No CRC covers a batch's epoch or the checkpoint, so a third source must decide between them.
+    let has_wrong_epoch = |header: &BatchHeader, position: u64| {
+        if recorded.epoch_of(header.base_offset).is_none_or(|it| it >= header.leader_epoch) {
+            return Ok(false);
+        }
+        let next = slot.segment.header_at(position + header.total_len() as u64, slot.size)?;
+        Ok(expected.rules_out(header.leader_epoch)
+            || next.is_some_and(|it| it.leader_epoch < header.leader_epoch))
+    };
+    loop {
+        let stop = scan(opening, slot, seen, from, &has_wrong_epoch)?;
+        let Some(reason) = &stop.bad else { return Ok(stop) };
+        // A lost frame of the journal leaves zeros, as a torn write does.
+        let may_be_torn = stop.next >= expected.synced
+            && vfs.open_read_only(&dir.join(evidence::TAIL_LOST_FILE)).is_err();
+        if may_be_torn && has_torn_tail(slot, &stop)? {
+            return Ok(stop);
+        }
+        let damaged = Cursor { position: stop.good_bytes, offset: stop.next };
+        let Some(next) = slot.segment.next_intact(damaged, slot.size)? else { return Ok(stop) };
+        evidence::create(vfs, dir, evidence::PRODUCERS_LOST_FILE)?;
+        opening
+            .recovery
+            .hole
+            .get_or_insert_with(|| (stop.next, format!("{}: {reason}", name(slot))));
+        for (epoch, start) in
+            recorded.iter().filter(|(_, at)| (stop.next..next.offset).contains(at))
+        {
+            if seen.last() < Some(epoch) {
+                seen.assign(epoch, start);
+            }
+        }
+        from = Scan { next: next.offset, good_bytes: next.position, bad: None, ..stop };
+    }
 }
 
 fn has_torn_tail(Slot { segment, size }: &Slot, scan: &Scan) -> Result<bool, LogError> {
@@ -167,6 +217,7 @@ fn scan(
     slot: &Slot,
     seen: &mut Epochs,
     mut scan: Scan,
+    has_wrong_epoch: &dyn Fn(&BatchHeader, u64) -> Result<bool, LogError>,
 ) -> Result<Scan, LogError> {
     let segment = &slot.segment;
     let mut index = segment.index.lock();
@@ -182,6 +233,12 @@ fn scan(
             Err(error) => return Err(error),
         };
         scan.bad = check(opening.start, &scan, bytes);
+        if scan.bad.is_none()
+            && scan.epoch != Some(header.leader_epoch)
+            && has_wrong_epoch(&header, position)?
+        {
+            scan.bad = Some(format!("leader epoch {} is too high", header.leader_epoch));
+        }
         if scan.bad.is_some() {
             break;
         }

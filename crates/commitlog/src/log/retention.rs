@@ -189,7 +189,8 @@ impl Log {
                 break;
             }
             if !too_much && !too_old {
-                plan.future_timestamp_ms = newest.filter(|newest| *newest > now_ms);
+                plan.future_timestamp_ms =
+                    newest.filter(|newest| *newest > now_ms && now_ms != crate::UNKNOWN_TIME);
                 break;
             }
             if !too_much && ends_at > self.bounds().start {

@@ -140,7 +140,7 @@ impl Log {
         base.inspect(|base| self.record_damage(*base, error)).is_some()
     }
 
-    pub(super) fn record_damage(&self, offset: Offset, error: &LogError) {
+    pub(super) fn record_damage(&self, offset: Offset, error: &dyn std::fmt::Display) {
         let base = {
             let state = self.state.read();
             state.slots[state.slot_of(offset)].segment.base

@@ -27,6 +27,15 @@ pub(super) struct Segment {
     pub(super) verified_end: AtomicU64,
     /// Whether the file differs from the one that the last compaction left.
     pub(super) is_outdated: AtomicBool,
+    /// Where `Log::salvage` continues, and the generation of the log for which that is valid.
+    pub(super) salvaged: Mutex<Option<(u64, Cursor)>>,
+}
+
+/// A byte of a segment, and the offset with which a batch must start there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Cursor {
+    pub(super) position: u64,
+    pub(super) offset: Offset,
 }
 
 /// The result of a walk that notes index entries.
@@ -114,9 +123,19 @@ impl Segment {
         let path = log_path(dir, base);
         let index = Mutex::new(Index::empty(&path));
         let aborted = Mutex::new(TxnIndex::empty(&path));
-        let (stable_before, verified_end, is_outdated) = Default::default();
+        let (stable_before, verified_end, is_outdated, salvaged) = Default::default();
         let file = SegmentFile::new(file);
-        Self { base, path, file, index, aborted, stable_before, verified_end, is_outdated }
+        Self {
+            base,
+            path,
+            file,
+            index,
+            aborted,
+            stable_before,
+            verified_end,
+            is_outdated,
+            salvaged,
+        }
     }
 
     /// Opens an existing segment without reading its index.

@@ -48,15 +48,19 @@ fn is_bit_flip(header: &BatchHeader, tail: &[u8], boundary: usize) -> bool {
     if difference.count_ones() <= 1 {
         return true;
     }
-    // A CRC is linear: the effect of a bit depends only on its distance from the end.
-    let mut effect = 1;
-    let flipped = (8 * CRC_START..8 * len).rev().find(|_| {
-        effect = (effect >> 1) ^ ((effect & 1) * CRC32C_POLYNOMIAL);
-        effect == difference
-    });
-    flipped.is_some_and(|bit| {
+    flipped_bit(difference, CRC_START..len).is_some_and(|bit| {
         let Some(at) = (bit / 8).checked_sub(boundary) else { return true };
         !tail[boundary..].chunks(SECTOR_BYTES).nth(at / SECTOR_BYTES).is_some_and(is_zero)
+    })
+}
+
+/// Returns the bit of the `covered` bytes whose flip changes their CRC-32C by `difference`.
+pub(super) fn flipped_bit(difference: u32, covered: std::ops::Range<usize>) -> Option<usize> {
+    // A CRC is linear: the effect of a bit depends only on its distance from the end.
+    let mut effect = 1;
+    (8 * covered.start..8 * covered.end).rev().find(|_| {
+        effect = (effect >> 1) ^ ((effect & 1) * CRC32C_POLYNOMIAL);
+        effect == difference
     })
 }
 

@@ -162,6 +162,7 @@ impl Shard for GroupShard {
             Event::RequestsOrTimeout => {}
             Event::TopicsChanged => {
                 let image = Arc::clone(&self.images.borrow_and_update());
+                self.rewind(batch, &image);
                 let mut records =
                     self.groups.follow_topics(&*image, self.now(), BACKGROUND_RECORDS);
                 // Commits are validated against a newer image, so a topic may be missing because it is new.
@@ -215,6 +216,24 @@ impl Shard for GroupShard {
 impl GroupShard {
     pub(super) fn now(&self) -> Now {
         now(self.origin, &self.metadata)
+    }
+
+    fn rewind(&mut self, batch: &mut WriteBatch, image: &Image) {
+        let (now, mut budget) = (self.now(), BACKGROUND_RECORDS);
+        while budget > 0 {
+            let changes = self.groups.rewind(&image.losses, image, now, budget);
+            if changes.is_empty() {
+                return;
+            }
+            for (group, records) in changes {
+                tracing::warn!(%group, "rewinding a group after a loss of records");
+                let completed = self.classic.remove_members(&group, now.monotonic);
+                self.store_classic(batch, completed);
+                self.apply(batch, &records);
+                budget = budget.saturating_sub(records.len());
+            }
+        }
+        self.images.mark_changed();
     }
 
     fn expire_offsets(&mut self, batch: &mut WriteBatch) {

@@ -9,8 +9,8 @@ use ottla_proto::internal::v1::replication_service_server::{
     ReplicationService, ReplicationServiceServer,
 };
 use ottla_proto::internal::v1::{
-    Hello, HoldWritesRequest, HoldWritesResponse, PartitionKey, ReadReplicaRequest,
-    ReadReplicaResponse, ReplicateRequest, ReplicateResponse,
+    HashRecordsRequest, HashRecordsResponse, Hello, HoldWritesRequest, HoldWritesResponse,
+    PartitionKey, ReadReplicaRequest, ReadReplicaResponse, ReplicateRequest, ReplicateResponse,
 };
 use std::net::SocketAddr;
 use tokio::net::TcpListener;
@@ -56,6 +56,13 @@ impl ReplicationService for Service {
         let topic_id = request.into_inner().cluster_id.into_bytes().into();
         let finished = vec![PartitionKey { topic_id, partition: 1 }];
         Ok(Response::new(HoldWritesResponse { finished }))
+    }
+
+    async fn hash_records(
+        &self,
+        _: Request<HashRecordsRequest>,
+    ) -> Result<Response<HashRecordsResponse>, Status> {
+        Err(Status::unimplemented("not used by these tests"))
     }
 
     async fn read_replica(

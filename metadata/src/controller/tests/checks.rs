@@ -83,19 +83,8 @@ fn check_partition(image: &Image, id: PartitionId, partition: &Partition) {
             assert!(!image.is_offline(*node, id), "{id}: {node} leads and lost its disk");
             assert!(partition.last_leader.is_none(), "{id}: {partition:?}");
         }
-        None => {
-            assert!(isr.is_empty(), "{id}: {isr:?} could lead");
-            if replicas.len() > 1 {
-                // Its logs are compared first.
-                return;
-            }
-            let able = |node: &NodeId| image.can_serve(*node, id);
-            assert!(!elr.iter().any(able), "{id}: {elr:?} could lead");
-            let last = partition.last_leader.filter(|_| elr.is_empty());
-            assert!(!last.as_ref().is_some_and(able), "{id}: {last:?} could lead");
-            let unclean = topic.config.unclean_leader_election_enable;
-            assert!(!unclean || !partition.origin().iter().any(able), "{id}: somebody may lead");
-        }
+        // Any other replica leads only after its report.
+        None => assert!(isr.is_empty(), "{id}: {isr:?} could lead"),
     }
 }
 

@@ -4,20 +4,19 @@ use super::acts::Act;
 use super::world::World;
 use crate::controller::LogCondition::{Suspect, Verified};
 use crate::controller::log_comparison::{Evidence, compare};
-use crate::controller::{Command, LogCondition, LogSummary, Reassign, ReportLogs};
+use crate::controller::{Command, LogSummary, Reassign, Reply, ReportLogs};
 use crate::image::Partition;
+use crate::records::LossKind;
+use ottla_proto::v1::PartitionLoss;
 use ottla_proto::{LeaderEpoch, NodeId, PartitionId};
 
 /// A reopened log of one epoch, without a checkpointed watermark.
 fn log(end: u64) -> LogSummary {
-    let (leader_epoch, condition) = (LeaderEpoch(9), LogCondition::Reopened);
     LogSummary {
-        leader_epoch,
+        leader_epoch: LeaderEpoch(9),
         end,
         epochs: vec![(LeaderEpoch(1), 0)],
-        committed: 0,
-        condition,
-        has_waited: false,
+        ..LogSummary::default()
     }
 }
 
@@ -65,7 +64,24 @@ fn an_absent_replica_is_awaited_indefinitely_only_after_a_sign_of_loss() {
     assert_eq!(elect(3, &[1, 2], &[(1, suspect.clone()), (3, waited(log(5)))]), None);
     let witness = waited(LogSummary { committed: 5, ..log(5) });
     assert_eq!(elect(3, &[1, 2], &[(1, waited(log(4))), (3, witness)]), None);
-    assert_eq!(elect(3, &[1], &[(1, suspect), (2, log(12)), (3, log(5))]), Some((2, false)));
+}
+
+#[test]
+fn no_timeout_elects_a_replica_that_may_lack_committed_records() {
+    let suspect = waited(LogSummary { condition: Suspect, ..log(9) });
+    let cut = LogSummary { has_lost_tail: true, ..suspect.clone() };
+    assert_eq!(elect(1, &[1], &[(1, cut.clone())]), None);
+    assert_eq!(elect(1, &[1], &[(1, waited(LogSummary { committed: 10, ..log(9) }))]), None);
+    assert_eq!(elect(3, &[1], &[(1, cut), (2, waited(log(9))), (3, waited(log(5)))]), None);
+    assert_eq!(elect(3, &[1], &[(1, suspect.clone()), (2, log(12)), (3, log(5))]), None);
+    // Only its leader epochs are in doubt.
+    assert_eq!(elect(1, &[1], &[(1, suspect)]), Some((1, false)));
+}
+
+#[test]
+fn an_intact_replica_needs_no_operator() {
+    assert_eq!(elect(1, &[1], &[(1, log(9))]), Some((1, true)));
+    assert_eq!(elect(2, &[1, 2], &[(1, waited(log(9)))]), Some((1, true)));
 }
 
 #[test]
@@ -99,6 +115,14 @@ impl Restarted {
     fn act(&mut self, act: &Act) {
         let commands = self.world.commands(act);
         self.world.decide_and_commit(commands);
+    }
+
+    /// Returns the losses that are still pending.
+    fn accept(&mut self, confirmed: Vec<PartitionLoss>) -> Vec<PartitionLoss> {
+        match self.world.decide_and_commit(vec![Command::AcceptLoss(confirmed)]).replies.remove(0) {
+            Ok(Reply::Losses { pending, .. }) => pending,
+            other => panic!("{other:?}"),
+        }
     }
 
     /// Returns the leader after the report.
@@ -170,4 +194,23 @@ fn a_reported_commit_outlasts_the_removal_of_its_replica() {
     assert!(!cluster.partition().replicas.contains(&added));
     cluster.report(third, log(0));
     assert_eq!(cluster.report(damaged, log(5)), None);
+}
+
+#[test]
+fn an_operator_accepts_exactly_the_loss_that_was_shown() {
+    let (mut cluster, [absent, damaged, third]) = Restarted::new();
+    cluster.act(&Act::Gone { node: absent.0, stale: false });
+    cluster.report(third, log(0));
+    assert_eq!(cluster.report(damaged, LogSummary { committed: 9, ..log(5) }), None);
+    let shown = cluster.accept(Vec::new());
+    let [loss] = &shown[..] else { panic!("{shown:?}") };
+    assert_eq!((loss.start_offset, loss.end_offset, &loss.absent_nodes), (5, 9, &vec![absent.0]));
+
+    cluster.report(third, LogSummary { committed: 12, ..log(0) });
+    let grown = cluster.accept(shown);
+    assert_eq!((grown[0].end_offset, cluster.partition().leader), (12, None));
+
+    assert_eq!((cluster.accept(grown), cluster.partition().leader), (Vec::new(), Some(damaged)));
+    let recorded = cluster.world.image.losses.of(cluster.id, LossKind::Tail);
+    assert_eq!(Vec::from_iter(recorded.map(|it| (it.start, it.end))), [(5, 12)]);
 }

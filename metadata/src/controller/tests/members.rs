@@ -104,6 +104,7 @@ fn cluster(known: &[NodeId], active: &[NodeId]) -> Image {
             listeners: Default::default(),
             levels: FeatureLevels::SUPPORTED,
             previous_broker_epoch: None,
+            is_restored: false,
             previous_stream_open: false,
         });
         image = controller.decide_batch(&image, vec![register], 0).image;

@@ -441,6 +441,7 @@ fn register(step: &Step<'_>, release: FeatureLevels) -> RegisterBroker {
         listeners: Default::default(),
         levels: step.named.get("levels").map_or(release, |range| levels(range)),
         previous_broker_epoch: step.number("previous").map(BrokerEpoch),
+        is_restored: false,
         previous_stream_open: step.has("stream-open"),
     }
 }

@@ -121,6 +121,11 @@ impl Stage {
                 None => "a deleted topic is forgotten".to_owned(),
             },
             MetadataRecord::RemoteChanged(r) => format!("{r:?}"),
+            MetadataRecord::MarkersChanged(r) => format!("{r:?}"),
+            MetadataRecord::HistoryExtended(r) => format!("{r:?}"),
+            MetadataRecord::LossesChanged(r) => {
+                format!("{} has lost records", self.name_of(r.partition))
+            }
             MetadataRecord::GroupConfigChanged(r) => format!("group {}: {:?}", r.group, r.config),
             MetadataRecord::MirrorChanged(r) => format!("mirror: {r:?}"),
             MetadataRecord::FeatureLevelFinalised(r) => format!("feature level {}", r.level),
@@ -137,6 +142,7 @@ impl Stage {
                 | Reply::MirrorChanged
                 | Reply::RemoteChanged
                 | Reply::TopicPurged
+                | Reply::Losses { .. }
                 | Reply::TopicRestored(_)
                 | Reply::DeletedTopicUpdated,
             ) => "done".to_owned(),

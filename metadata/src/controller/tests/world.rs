@@ -9,7 +9,7 @@ use crate::controller::{
     Controller, CreatePartitions, CreateTopic, ElectLeader, Election, Heartbeat, IsrProposal,
     Reassign, RegisterBroker, Reply, ReportOffline, Requested,
 };
-use crate::controller::{LogCondition, LogSummary, ReportLogs};
+use crate::controller::{LogSummary, ReportLogs};
 use crate::image::{Delta, Image, Partition};
 use crate::records::{ConfigResource, FeatureLevels, MetadataRecord};
 use ottla_proto::{
@@ -255,6 +255,7 @@ impl World {
             listeners: Default::default(),
             levels: FeatureLevels::SUPPORTED,
             previous_broker_epoch: known.filter(|_| clean).map(|broker| broker.epoch),
+            is_restored: false,
             previous_stream_open: open,
         })
     }
@@ -350,17 +351,7 @@ impl World {
     fn report_logs(&mut self) {
         for node_id in (1..=NODES).map(NodeId) {
             let logs = self.image.partitions.iter().map(|(id, partition)| {
-                (
-                    *id,
-                    LogSummary {
-                        leader_epoch: partition.leader_epoch,
-                        end: 0,
-                        epochs: Vec::new(),
-                        committed: 0,
-                        condition: LogCondition::Reopened,
-                        has_waited: false,
-                    },
-                )
+                (*id, LogSummary { leader_epoch: partition.leader_epoch, ..LogSummary::default() })
             });
             let report = ReportLogs {
                 node_id,

@@ -4,6 +4,7 @@
 //!
 //! Not its job: retries. openraft retries, after the pause given here.
 
+use crate::image::Image;
 use crate::quorum::identity::NodeIdentity;
 use crate::quorum::network::addresses::Endpoints;
 use crate::quorum::network::channel;
@@ -27,6 +28,7 @@ use serde::{Deserialize, Serialize};
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 
@@ -75,6 +77,7 @@ pub(crate) struct Connections {
     /// from each node's admission: an operator may have moved a node since.
     pub(crate) endpoints: Endpoints,
     pub(crate) slack: Slack,
+    pub(crate) images: watch::Receiver<Arc<Image>>,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Connections {
@@ -91,6 +94,7 @@ impl RaftNetworkFactory<TypeConfig> for Connections {
             target,
             client,
             slack: Arc::clone(&self.slack),
+            images: self.images.clone(),
         }
     }
 }
@@ -102,6 +106,7 @@ pub(crate) struct Connection {
     target: u64,
     client: Result<RaftServiceClient<Channel>, String>,
     slack: Slack,
+    images: watch::Receiver<Arc<Image>>,
 }
 
 impl Connection {
@@ -172,7 +177,10 @@ impl RaftNetworkV2<TypeConfig> for Connection {
             false => CALL_TIMEOUT,
         };
         let mut client = self.client()?;
+        let applied = self.images.borrow().position();
         let request = wire::AppendEntriesRequest {
+            applied_offset: applied.offset.0,
+            history_id: applied.id,
             cluster_id: self.cluster_id.clone(),
             target_node_id: self.target,
             sender: self.identity.sender(self.target),

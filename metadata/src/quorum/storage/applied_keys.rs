@@ -2,11 +2,14 @@
 //! the image needs. Every value is a metadata record.
 
 use crate::image::{Delta, Image};
-use crate::records::{ConfigResource, MetadataRecord, MirrorChanged, RemoteChanged};
+use crate::records::{
+    ConfigResource, MarkersChanged, MetadataRecord, MirrorChanged, RemoteChanged,
+};
+use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use imbl::ordset::DiffItem as AclChange;
 use ottla_access::{Acl, User};
-use ottla_proto::{DirectoryId, NodeId, PartitionId, RequestId, TopicId};
+use ottla_proto::{DirectoryId, MetadataOffset, NodeId, PartitionId, RequestId, TopicId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -29,6 +32,23 @@ const MIRROR: u8 = 14;
 const GROUP_CONFIG: u8 = 15;
 const REMOTE: u8 = 16;
 const DELETED: u8 = 17;
+const MARKER: u8 = 18;
+const LOSSES: u8 = 19;
+const HISTORY: u8 = 20;
+
+type Writes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
+
+fn marker_key((id, at): (PartitionId, MetadataOffset)) -> Vec<u8> {
+    [&[MARKER], &partition_key(id)[..], &at.0.to_be_bytes()].concat()
+}
+
+fn losses_key(id: PartitionId) -> Vec<u8> {
+    [&[LOSSES], &partition_key(id)[..]].concat()
+}
+
+fn history_key(from: MetadataOffset) -> Vec<u8> {
+    [&[HISTORY], &from.0.to_be_bytes()[..]].concat()
+}
 
 fn broker_key(node: NodeId) -> Vec<u8> {
     [&[BROKER], &node.0.to_be_bytes()[..]].concat()
@@ -132,8 +152,14 @@ fn key_of(record: &MetadataRecord) -> Option<Vec<u8>> {
         MetadataRecord::GroupConfigChanged(record) => Some(group_config_key(&record.group)),
         MetadataRecord::RemoteChanged(record) => Some(remote_key(record)),
         MetadataRecord::DeletedTopicChanged(record) => Some(deleted_key(record.id)),
+        MetadataRecord::MarkersChanged(MarkersChanged::Stored { partition, at, .. }) => {
+            Some(marker_key((*partition, *at)))
+        }
+        MetadataRecord::LossesChanged(record) => Some(losses_key(record.partition)),
+        MetadataRecord::HistoryExtended(record) => Some(history_key(record.from)),
         // The end mark, and records that never occur in a snapshot.
         MetadataRecord::SnapshotEnded(_)
+        | MetadataRecord::MarkersChanged(MarkersChanged::Written(_))
         | MetadataRecord::BrokerFenced(_)
         | MetadataRecord::BrokerUnfenced(_)
         | MetadataRecord::BrokerShutdownStarted(_)
@@ -147,8 +173,27 @@ fn key_of(record: &MetadataRecord) -> Option<Vec<u8>> {
     }
 }
 
+/// Returns the added and changed entries of a map, and adds the removal of the others' keys to `writes`.
+fn diff<K: Ord + Clone, V: Clone + PartialEq>(
+    before: &OrdMap<K, V>,
+    after: &OrdMap<K, V>,
+    key_of: fn(K) -> Vec<u8>,
+    writes: &mut Writes,
+) -> OrdMap<K, V> {
+    let mut changed = OrdMap::new();
+    for change in before.diff(after) {
+        match change {
+            DiffItem::Add(key, value) | DiffItem::Update { new: (key, value), .. } => {
+                drop(changed.insert(key.clone(), value.clone()))
+            }
+            DiffItem::Remove(key, _) => drop(writes.insert(key_of(key.clone()), None)),
+        }
+    }
+    changed
+}
+
 /// The writes that turn one stored image into the other, by key. `None` removes the key.
-pub(crate) fn changes(before: &Image, after: &Image) -> BTreeMap<Vec<u8>, Option<Vec<u8>>> {
+pub(crate) fn changes(before: &Image, after: &Image) -> Writes {
     let delta = Delta::between(before, after);
     let mut changed = Image::default();
     let mut writes = BTreeMap::new();
@@ -188,50 +233,17 @@ pub(crate) fn changes(before: &Image, after: &Image) -> BTreeMap<Vec<u8>, Option
             None => drop(writes.insert(settings_key(change.key), None)),
         }
     }
-    for change in before.group_configs.diff(&after.group_configs) {
-        match change {
-            DiffItem::Add(group, &config) | DiffItem::Update { new: (group, &config), .. } => {
-                changed.group_configs.insert(group.clone(), config);
-            }
-            DiffItem::Remove(group, _) => drop(writes.insert(group_config_key(group), None)),
-        }
-    }
-    for change in before.voter_directories.diff(&after.voter_directories) {
-        match change {
-            DiffItem::Add(&node, &directory)
-            | DiffItem::Update { new: (&node, &directory), .. } => {
-                changed.voter_directories.insert(node, directory);
-            }
-            DiffItem::Remove(&node, _) => drop(writes.insert(voter_key(node), None)),
-        }
-    }
-    for change in before.retired_directories.diff(&after.retired_directories) {
-        match change {
-            DiffItem::Add(&directory, &node)
-            | DiffItem::Update { new: (&directory, &node), .. } => {
-                changed.retired_directories.insert(directory, node);
-            }
-            DiffItem::Remove(&directory, _) => {
-                drop(writes.insert(retired_key(directory), None));
-            }
-        }
-    }
-    for change in before.deleted.diff(&after.deleted) {
-        match change {
-            DiffItem::Add(&id, deleted) | DiffItem::Update { new: (&id, deleted), .. } => {
-                changed.deleted.insert(id, Arc::clone(deleted));
-            }
-            DiffItem::Remove(&id, _) => drop(writes.insert(deleted_key(id), None)),
-        }
-    }
-    for change in before.requests.diff(&after.requests) {
-        match change {
-            DiffItem::Add(&id, done) | DiffItem::Update { new: (&id, done), .. } => {
-                changed.requests.insert(id, Arc::clone(done));
-            }
-            DiffItem::Remove(&id, _) => drop(writes.insert(request_key(id), None)),
-        }
-    }
+    changed.group_configs =
+        diff(&before.group_configs, &after.group_configs, |it| group_config_key(&it), &mut writes);
+    changed.voter_directories =
+        diff(&before.voter_directories, &after.voter_directories, voter_key, &mut writes);
+    changed.retired_directories =
+        diff(&before.retired_directories, &after.retired_directories, retired_key, &mut writes);
+    changed.deleted = diff(&before.deleted, &after.deleted, deleted_key, &mut writes);
+    changed.markers = diff(&before.markers, &after.markers, marker_key, &mut writes);
+    changed.losses.0 = diff(&before.losses.0, &after.losses.0, losses_key, &mut writes);
+    changed.history = diff(&before.history, &after.history, history_key, &mut writes);
+    changed.requests = diff(&before.requests, &after.requests, request_key, &mut writes);
     for node in after.draining.iter().filter(|node| !before.draining.contains(*node)) {
         // The record is only valid beside the broker's registration.
         if let Some(broker) = after.brokers.get(node) {

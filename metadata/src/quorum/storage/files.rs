@@ -20,6 +20,7 @@ pub(crate) const IMAGE: &str = "image.sled";
 pub(crate) const JOINING: &str = "joining";
 /// Exists while `Witness::recovering` is set.
 pub(crate) const RECOVERING: &str = "recovering";
+pub(crate) const RESTORED: &str = "restored";
 const SET_ASIDE: &str = "set-aside";
 
 /// The largest snapshot. Other files are much smaller.

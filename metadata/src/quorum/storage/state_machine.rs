@@ -5,13 +5,13 @@
 //! Raft on this node. If only another release can read a record, that is published through
 //! `incompatible`, so that the node can report it and stop.
 
-use crate::image::Image;
+use crate::image::{Image, Position};
 use crate::quorum::incompatible::Incompatible;
 use crate::quorum::storage::applied::{Applied, AppliedStore};
 use crate::quorum::storage::disk_room::{self, Hurry};
 use crate::quorum::storage::log_files::Stopped;
 use crate::quorum::storage::snapshot::{self, SnapshotBytes, SnapshotStore};
-use crate::quorum::types::{Entry, LogId, Membership, Outcome, SnapshotMeta, TypeConfig};
+use crate::quorum::types::{Entry, LogId, Membership, Outcome, Proposal, SnapshotMeta, TypeConfig};
 use crate::records::FeatureLevels;
 use futures::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot};
@@ -123,6 +123,9 @@ pub(crate) fn replay(
         EntryPayload::Membership(membership) => {
             applied.membership = Membership::new(Some(log_id), membership);
         }
+        EntryPayload::Normal(proposal) if is_foreign(&applied.image, &proposal) => {
+            return Err(Incompatible::History(format!("entry {log_id}")).into());
+        }
         EntryPayload::Normal(proposal) if proposal.decided_on != applied.image.offset => {
             applied.last = Some(log_id);
             return Ok(Outcome::Conflict(applied.image.offset));
@@ -143,6 +146,15 @@ pub(crate) fn replay(
     }
     applied.last = Some(log_id);
     Ok(Outcome::Applied(applied.image.offset))
+}
+
+/// Whether a proposal was decided on an image that this node never had.
+fn is_foreign(image: &Image, proposal: &Proposal) -> bool {
+    let position = Position { offset: proposal.decided_on, id: proposal.history_id };
+    position.id.is_some()
+        && (position.offset > image.offset
+            || image.history.is_empty()
+            || image.contradicts(position))
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
@@ -190,10 +202,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         snapshot: SnapshotBytes,
     ) -> io::Result<()> {
         let (meta, snapshots) = (meta.clone(), Arc::clone(&self.snapshots));
-        let levels = self.levels;
+        let (levels, own) = (self.levels, self.applied.image.recent_history());
         let install = move || {
             let (held, image) = snapshot::decode(&snapshot)?;
             Incompatible::check(&image, levels, "the metadata snapshot")?;
+            if image.diverges_from(&own) {
+                return Err(Incompatible::History("the leader's snapshot".to_owned()).into());
+            }
             if held != meta {
                 let what = format!("a snapshot of {held} was announced as {meta}");
                 return Err(io::Error::new(io::ErrorKind::InvalidData, what));

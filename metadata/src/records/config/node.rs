@@ -151,8 +151,8 @@ dynamic_options! {
     /// A node gives up its roles if a sync takes this long, or if every sync takes a fifth of it,
     /// provided that the other nodes can take over. 0 disables the check.
     disk_timeout_ms: u64 = NodeValue::Limit(500, MAX_NODE_MS), NodeDefault::Number(5_000);
-    /// How long after its start a node waits for absent replicas, before a partition without
-    /// in-sync replicas elects a leader among those that are up.
+    /// How long after its start a node waits for absent voters and replicas, before those that are up
+/// elect leaders. It does not apply to a node that may have lost data.
     election_wait_ms: u64 = NodeValue::Number(0, YEAR_MS), NodeDefault::Number(5_000);
     /// The size of the cache for the newest records, and of the write cache. 0 disables both.
     hot_tail_bytes: u64 = NodeValue::Number(0, MAX_NODE_MEMORY_BYTES),

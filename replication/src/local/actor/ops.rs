@@ -1,6 +1,7 @@
 //! Operations on a partition's log. They run one at a time and in order; adjacent writes, and
 //! adjacent copies, are merged.
 
+use crate::core::rebuild::horizon_after_copy;
 use crate::core::{Acks, Durability, LogState, RequestId, Stage};
 use crate::local::Context;
 use crate::local::actor::fit::reset_point;
@@ -63,6 +64,20 @@ impl Writes {
 pub(super) struct CopiedBatches {
     pub(super) batches: Bytes,
     pub(super) credit: Credit,
+    /// Of the leader's log.
+    pub(super) purge_horizon: Offset,
+}
+
+impl CopiedBatches {
+    fn next_horizon(&self, log: &Log, own: Offset) -> Option<Offset> {
+        let bounds = log.bounds();
+        horizon_after_copy(bounds.start..bounds.end, own, self.purge_horizon)
+    }
+
+    fn changes_horizon(&self, log: &Log) -> bool {
+        let own = log.purge_horizon();
+        self.next_horizon(log, own) != Some(own)
+    }
 }
 
 pub(super) enum Op {
@@ -111,6 +126,7 @@ pub(super) enum Done {
         stage: Stage,
         reason: LogError,
     },
+    Obsolete(Stage),
     /// Records were removed from the start of the log, as far as free space allowed.
     StartRaised,
     /// The next operation reports the state of the log.
@@ -178,6 +194,9 @@ impl Op {
             _ if self.removes() => return None,
             Self::Write(_, epoch, writes) => {
                 (writes.batches.iter().map(ValidBatch::len).sum(), *epoch)
+            }
+            Self::Copy(_, copies) if copies.iter().any(|it| it.changes_horizon(log)) => {
+                return None;
             }
             Self::Copy(_, copies) => {
                 let (last, _) = batch_headers(&copies.last()?.batches).last()?.ok()?;
@@ -319,6 +338,10 @@ fn carry_out(log: &Log, op: Op, now_ms: i64) -> Done {
         Op::StartEpoch(stage, epoch, ref remote) => {
             (stage, lead(log, epoch, remote.as_deref(), now_ms))
         }
+        // After an unclean election. Compaction has removed values in favour of the records that are lost.
+        Op::Truncate(stage, to, true) if to < log.compacted_to().min(log.bounds().end) => {
+            (stage, log.set_aside_tail(0, now_ms).and_then(|()| log.reset_to(0)))
+        }
         Op::Truncate(stage, to, sets_aside) => {
             let kept = if sets_aside { log.set_aside_tail(to, now_ms) } else { Ok(()) };
             (stage, kept.and_then(|()| log.truncate_to(to)))
@@ -361,6 +384,8 @@ fn lead(
         // No batch confirms an epoch without records, so a corrupt one survives recovery.
         log.truncate_to(log.bounds().end)?;
     }
+    // New records are complete, even if this replica was still copying a purged log.
+    log.update_purge_horizon(|horizon| horizon.min(log.bounds().end))?;
     log.start_epoch(epoch)
 }
 
@@ -405,12 +430,22 @@ fn copy(
     copies: &mut Vec<CopiedBatches>,
     mode: AppendMode,
 ) -> Option<Done> {
-    for (done, CopiedBatches { batches, .. }) in copies.iter().enumerate() {
-        let result = match reset_point(log, batches) {
-            Some(_) if mode == AppendMode::Cached => Ok(None),
-            start => start
+    for (done, copy) in copies.iter().enumerate() {
+        let start = reset_point(log, &copy.batches);
+        let append = || log.try_append_as_follower(&copy.batches, mode);
+        let result = if start.is_none() && !copy.changes_horizon(log) {
+            append()
+        } else if mode == AppendMode::Cached {
+            Ok(None)
+        } else if copy.next_horizon(log, log.purge_horizon()).is_none() {
+            return Some(Done::Obsolete(stage));
+        } else {
+            start
                 .map_or(Ok(()), |start| log.reset_to(start))
-                .and_then(|()| log.try_append_as_follower(batches, mode)),
+                .and_then(|()| {
+                    log.update_purge_horizon(|own| copy.next_horizon(log, own).unwrap_or(own))
+                })
+                .and_then(|()| append())
         };
         match result {
             Ok(Some(_)) => {}

@@ -186,6 +186,7 @@ fn message_of(
                 base: append.base_offset,
                 watermark: append.high_watermark,
                 log_start: append.log_start_offset,
+                purge_horizon: append.purge_horizon,
                 trace_parents: append.trace_parents,
                 credit: Credit::new(&link.outbox, connection, bytes, batches.len() - bytes),
                 batches: detach(batches),

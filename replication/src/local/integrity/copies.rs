@@ -5,7 +5,9 @@ use crate::local::state::wire;
 use bytes::Bytes;
 use ottla_host::ChannelOptions;
 use ottla_proto::internal::v1::replication_service_client::ReplicationServiceClient;
-use ottla_proto::internal::v1::{ReadReplicaRequest, ReadReplicaResponse};
+use ottla_proto::internal::v1::{
+    HashRecordsRequest, HashRecordsResponse, ReadReplicaRequest, ReadReplicaResponse,
+};
 use ottla_proto::{NodeId, Offset, PartitionId, service_client};
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -84,12 +86,21 @@ impl<'a> Copies<'a> {
         Some((response.producers_offset, response.producers))
     }
 
-    async fn read_replica(
+    pub(super) async fn hashes(
         &mut self,
         node: NodeId,
         offset: Offset,
-        producers: bool,
-    ) -> Option<ReadReplicaResponse> {
+        max_bytes: u32,
+    ) -> Option<HashRecordsResponse> {
+        let (cluster_id, partition) = (self.context.cluster_id.clone(), wire::key(self.id));
+        let request = HashRecordsRequest { cluster_id, partition, offset, max_bytes };
+        bounded(self.context, async {
+            Some(self.client(node).await?.hash_records(request).await.ok()?.into_inner())
+        })
+        .await
+    }
+
+    async fn client(&mut self, node: NodeId) -> Option<ReplicationServiceClient<Channel>> {
         let channel = match self.channels.entry(node) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(vacant) => {
@@ -99,6 +110,15 @@ impl<'a> Copies<'a> {
                 )
             }
         };
+        Some(service_client!(ReplicationServiceClient, channel.clone()))
+    }
+
+    async fn read_replica(
+        &mut self,
+        node: NodeId,
+        offset: Offset,
+        producers: bool,
+    ) -> Option<ReadReplicaResponse> {
         let request = ReadReplicaRequest {
             cluster_id: self.context.cluster_id.clone(),
             partition: wire::key(self.id),
@@ -107,8 +127,7 @@ impl<'a> Copies<'a> {
             max_bytes: self.fetched.min(FETCH_BYTES.into()) as u32,
             producers,
         };
-        let response =
-            service_client!(ReplicationServiceClient, channel.clone()).read_replica(request).await;
+        let response = self.client(node).await?.read_replica(request).await;
         response
             .inspect_err(|error| tracing::debug!(%node, %error, "cannot read a replica"))
             .ok()

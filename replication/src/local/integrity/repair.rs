@@ -3,13 +3,17 @@
 //! The replica keeps its role meanwhile. Reads of the damaged batches fail with a retriable error.
 
 use super::copies::{Copies, Source};
+use crate::core::repair::{
+    Action, Compaction, Evidence, Fit, Response, fit, may_start_at, without_copy,
+};
 use crate::local::Context;
 use crate::local::maintenance::pause;
 use crate::local::state::partition::{Message, Partition};
 use bytes::Bytes;
-use ottla_commitlog::{Log, LogError, Repair};
+use ottla_commitlog::format::batch_headers;
+use ottla_commitlog::{Log, LogError, Repair, Salvaged};
 use ottla_host::blocking;
-use ottla_metadata::records::FeatureLevel;
+use ottla_metadata::records::{FeatureLevel, MAX_HOLES};
 use ottla_proto::internal::v1::ReadReplicaResponse;
 use ottla_proto::{NodeId, Offset, PartitionId};
 use parking_lot::Mutex;
@@ -40,8 +44,8 @@ enum RepairError {
 struct Retry {
     at: Instant,
     backoff: Duration,
-    /// No copy had this offset. Until one does, rewriting the segment again is futile.
-    missing: Option<Offset>,
+    /// No copy had these offsets. Until one does, rewriting the segment again is futile.
+    holes: Vec<Range<Offset>>,
     /// The sources that were tried. When they change, one may have the records, so the backoff ends.
     sources: Vec<Source>,
 }
@@ -71,24 +75,38 @@ pub(super) async fn run(context: &Context) {
                 partition: &partition,
                 log,
                 copies: Copies::new(context, partition.id),
+                holes: Vec::new(),
+                has_given_up: false,
             };
+            let mut holes = Vec::new();
             for damage in log.damage() {
                 let key = (partition.id, damage.offset, damage.diverges_at);
                 let retry = job().attempt(damage.offset, earlier.remove(&key)).await;
+                holes.extend(retry.iter().flat_map(|retry| retry.holes.clone()));
                 retries.extend(retry.map(|retry| (key, retry)));
             }
+            if !holes.is_empty() {
+                context.leaderless.notify_one();
+            }
+            holes.truncate(MAX_HOLES);
+            *partition.holes.lock() = holes;
             if log.has_lost_producers()
                 && log.damage().is_empty()
                 && let Err(error) = job().repair_producers().await
             {
                 tracing::warn!(partition = %partition.id, %error, "failed to repair the producer state; will retry");
             }
-            if status.was_in_sync && log.is_suspect() && !log.has_lost_producers() {
+            if status.was_in_sync
+                && log.is_suspect()
+                && (log.has_lost_tail() || !log.has_lost_producers())
+            {
                 let log = Arc::clone(log);
                 // After an error the mark stays, and the next round retries.
                 if on_disk(move || log.clear_suspicion()).await.is_ok() {
                     tracing::info!(partition = %partition.id, "a suspect replica is in sync again");
-                    context.integrity.lock().repairs += 1;
+                    let is_loss =
+                        context.image().losses.tail_epoch(partition.id) > partition.opened_in;
+                    context.integrity.lock().repairs += u64::from(!is_loss);
                 }
             }
         }
@@ -107,20 +125,41 @@ struct Job<'a> {
     partition: &'a Partition,
     log: &'a Arc<Log>,
     copies: Copies<'a>,
+    /// The offsets that no source had. The segment is not replaced while there are any.
+    holes: Vec<Range<Offset>>,
+    /// Whether offsets were left out whose loss an operator has accepted.
+    has_given_up: bool,
 }
 
 impl Job<'_> {
     async fn attempt(mut self, offset: Offset, last: Option<Retry>) -> Option<Retry> {
         let sources = self.copies.sources();
-        if last.as_ref().is_some_and(|retry| !retry.is_due(&sources, Instant::now())) {
+        let holes = last.as_ref().map(|retry| retry.holes.clone()).unwrap_or_default();
+        let missing = holes.first().map(|hole| hole.start);
+        let is_accepted =
+            missing.is_some_and(|at| self.accepted(at).iter().any(|it| it.contains(&at)));
+        if !is_accepted
+            && last.as_ref().is_some_and(|retry| !retry.is_due(&sources, Instant::now()))
+        {
             return last;
         }
-        let result = match last.as_ref().and_then(|retry| retry.missing) {
-            Some(missing) if !self.is_available(missing).await => Err(RepairError::NoCopy(missing)),
+        let result = match missing {
+            Some(missing) if !is_accepted && !self.is_available(missing).await => {
+                self.holes = holes;
+                Err(RepairError::NoCopy(missing))
+            }
             _ => self.repair(offset).await,
         };
         let (partition, fetched) = (self.context.name(self.partition.id), self.copies.fetched);
         self.context.integrity.lock().repair_fetched_bytes += fetched;
+        if result.is_ok() && self.has_given_up {
+            tracing::error!(
+                partition,
+                offset,
+                "DATA_LOST: a segment was rewritten without its damaged records"
+            );
+            return None;
+        }
         let Err(error) = result else {
             tracing::warn!(
                 partition,
@@ -135,12 +174,11 @@ impl Job<'_> {
         if let Some(reason) = self.log.offline_reason() {
             self.partition.send(Message::Failed(reason));
         }
-        let missing = if let RepairError::NoCopy(missing) = error { Some(missing) } else { None };
-        if let Some(missing) = missing {
+        if let RepairError::NoCopy(missing) = error {
             self.resign_if_stuck(missing);
         }
         let backoff = last.map_or(CHECK_INTERVAL, |retry| retry.next_backoff(&sources));
-        Some(Retry { at: Instant::now() + backoff, backoff, missing, sources })
+        Some(Retry { at: Instant::now() + backoff, backoff, holes: self.holes, sources })
     }
 
     /// Lets another replica lead if no repair will come: the batch was never replicated, or the
@@ -199,6 +237,9 @@ impl Job<'_> {
                 self.copy_remote(&repair, wanted).await?;
             }
         }
+        if let Some(hole) = self.holes.first() {
+            return Err(RepairError::NoCopy(hole.start));
+        }
         let repair = Arc::into_inner(repair).ok_or(RepairError::Interrupted)?.into_inner();
         on_disk(move || repair.finish()).await?.then_some(()).ok_or(RepairError::Interrupted)
     }
@@ -209,43 +250,103 @@ impl Job<'_> {
         repair: &Arc<Mutex<Repair>>,
         wanted: Range<Offset>,
     ) -> Result<(), RepairError> {
-        let mut deleted_below = 0;
+        let mut evidence = Evidence {
+            missing: wanted.clone(),
+            uploaded_to: self.uploaded_to(),
+            is_outdated: repair.lock().is_outdated(),
+            accepted: self.accepted(wanted.start),
+            ..Default::default()
+        };
         let mut silent = self.witnesses();
         for source in self.copies.sources() {
             let is_in_sync = self.is_in_sync_with(source, wanted.end);
-            let Some(ReadReplicaResponse { batches, log_start, .. }) =
-                self.copies.batches(source, wanted.clone()).await
-            else {
+            let Some(response) = self.copies.batches(source, wanted.clone()).await else {
                 continue;
             };
             silent.retain(|node| Source::Replica(*node) != source);
-            if is_in_sync {
-                deleted_below = deleted_below.max(log_start.min(wanted.end));
-            }
-            // Without leader epochs to check them against, uploaded records are evicted instead.
-            let is_uploaded = self.partition.remote().is_some_and(|it| it.end >= wanted.end);
-            if is_uploaded && matches!(source, Source::Bucket) && !batches.is_empty() {
-                deleted_below = wanted.end;
-            }
-            let repair = Arc::clone(repair);
-            if on_disk(move || repair.lock().append(&batches, is_in_sync)).await? > 0 {
+            let ReadReplicaResponse { log_start, next_offset, .. } = response;
+            evidence.responses.push(Response { is_in_sync, log_start, next_offset });
+            evidence.is_in_bucket |= source == Source::Bucket && !response.batches.is_empty();
+            if self.append(repair, &wanted, response, is_in_sync).await? {
                 return Ok(());
             }
         }
-        let (is_deleted, is_outdated) = (deleted_below > wanted.start, repair.lock().is_outdated());
-        if !is_deleted && !is_outdated {
-            return Err(RepairError::NoCopy(wanted.start));
+        evidence.has_silent_witness = !silent.is_empty();
+        let log = Arc::clone(self.log);
+        evidence.next_local = match on_disk(move || log.salvage(wanted.start, 1)).await {
+            Ok(Salvaged::HoleUntil(next)) => next,
+            _ => wanted.end,
+        };
+        let end = match without_copy(&evidence) {
+            Action::Wait => return Err(RepairError::NoResponse),
+            Action::DeleteBefore(start) => {
+                return self.delete_before(start).await.and(Err(RepairError::Interrupted));
+            }
+            Action::KeepOutdated => {
+                repair.lock().accept_outdated();
+                return Ok(());
+            }
+            Action::GiveUp(end) => {
+                self.has_given_up = true;
+                end
+            }
+            // The rewrite continues only to find the other holes, which the operator must see too.
+            Action::Report(end) => {
+                if self.holes.last().is_none_or(|last| last.end < end) {
+                    self.holes.push(wanted.start..end);
+                }
+                end
+            }
+        };
+        let repair = Arc::clone(repair);
+        let has_advanced =
+            self.holes.len() < MAX_HOLES && on_disk(move || repair.lock().give_up(end)).await? > 0;
+        has_advanced
+            .then_some(())
+            .ok_or(RepairError::NoCopy(self.holes.first().unwrap_or(&wanted).start))
+    }
+
+    /// Returns whether the response had usable batches.
+    async fn append(
+        &self,
+        repair: &Arc<Mutex<Repair>>,
+        wanted: &Range<Offset>,
+        response: ReadReplicaResponse,
+        is_in_sync: bool,
+    ) -> Result<bool, RepairError> {
+        let ReadReplicaResponse { batches, compacted_to, purge_horizon, .. } = response;
+        let Some((last, _)) = batch_headers(&batches).map_while(Result::ok).last() else {
+            return Ok(false);
+        };
+        let (log, offsets) = (self.log, wanted.start..wanted.end.min(last.next_offset()));
+        let own =
+            Compaction { compacted_to: log.compacted_to(), purge_horizon: log.purge_horizon() };
+        let is_replacing = repair.lock().replaces_prefix();
+        match fit(&offsets, own, Compaction { compacted_to, purge_horizon }, is_replacing) {
+            Fit::SourceIsStale => return Ok(false),
+            Fit::LogIsStale => {
+                log.mark_outdated(wanted.end);
+                return Err(RepairError::Interrupted);
+            }
+            Fit::Safe if purge_horizon > offsets.start => {
+                repair.lock().raise_purge_horizon(purge_horizon.min(offsets.end))
+            }
+            Fit::Safe => {}
         }
-        if !silent.is_empty() {
-            return Err(RepairError::NoResponse);
-        }
-        if !is_deleted {
-            repair.lock().accept_outdated();
-            return Ok(());
-        }
-        // This replica missed the deletion or eviction, or lost its checkpoints.
-        self.delete_before(deleted_below).await?;
-        Err(RepairError::Interrupted)
+        let repair = Arc::clone(repair);
+        Ok(on_disk(move || repair.lock().append(&batches, is_in_sync)).await? > 0)
+    }
+
+    /// The holes that an operator has accepted since the record at `offset` was written.
+    fn accepted(&self, offset: Offset) -> Vec<Range<Offset>> {
+        let since = self.log.epoch_of(offset);
+        since
+            .map(|epoch| self.context.image().losses.holes(self.partition.id, epoch))
+            .unwrap_or_default()
+    }
+
+    fn uploaded_to(&self) -> Offset {
+        self.partition.remote().map_or(0, |remote| remote.end)
     }
 
     async fn delete_before(&self, start: Offset) -> Result<(), RepairError> {
@@ -257,6 +358,7 @@ impl Job<'_> {
 
     async fn repair_producers(mut self) -> Result<(), RepairError> {
         let (start, state) = self.fetch_producers().await?;
+        let is_copied = !state.is_empty();
         self.delete_before(start).await?;
         let (log, stop) = (Arc::clone(self.log), self.context.stop.clone());
         let repair = move || {
@@ -267,9 +369,9 @@ impl Job<'_> {
         on_disk(repair).await?.then_some(()).ok_or(RepairError::Interrupted)?;
         tracing::warn!(
             partition = self.context.name(self.partition.id),
-            "repaired the producer state"
+            "rebuilt the producer state"
         );
-        self.context.integrity.lock().repairs += 1;
+        self.context.integrity.lock().repairs += u64::from(is_copied);
         Ok(())
     }
 
@@ -278,12 +380,15 @@ impl Job<'_> {
     async fn fetch_producers(&mut self) -> Result<(Offset, Bytes), RepairError> {
         let start = self.log.bounds().start;
         // If the other replica has evicted more records, this one can too.
-        let uploaded = self.partition.remote().map(|it| it.end).min(self.partition.committed());
+        let (uploaded_to, committed) =
+            (self.uploaded_to(), self.partition.committed().unwrap_or(0));
         let mut fallback = Ok((start, Bytes::new()));
         for node in self.witnesses() {
             match self.copies.producers(node, start).await {
                 Some((_, state)) if state.is_empty() => {}
-                Some((at, state)) if at == start || Some(at) <= uploaded => return Ok((at, state)),
+                Some((at, state)) if may_start_at(at, start, uploaded_to, committed) => {
+                    return Ok((at, state));
+                }
                 Some(_) => fallback = Err(RepairError::Interrupted),
                 None => fallback = Err(RepairError::NoResponse),
             }
@@ -325,7 +430,8 @@ mod tests {
     fn a_returning_replica_ends_the_backoff() {
         let (now, backoff) = (Instant::now(), Duration::from_secs(16));
         let alone = [Source::Bucket];
-        let retry = Retry { at: now + backoff, backoff, missing: Some(7), sources: alone.to_vec() };
+        let retry =
+            Retry { at: now + backoff, backoff, holes: Vec::new(), sources: alone.to_vec() };
         assert!(!retry.is_due(&alone, now) && retry.is_due(&alone, retry.at));
         assert_eq!(retry.next_backoff(&alone), MAX_BACKOFF);
 

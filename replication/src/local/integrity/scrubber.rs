@@ -84,7 +84,7 @@ async fn run_passes(context: &Context) {
 
 /// How long `bytes` of a pass over `total` may take. A pass aims at half of the interval, which
 /// leaves time for slow reads.
-fn step_duration(limits: &Limits, bytes: u64, total: u64) -> Duration {
+pub(super) fn step_duration(limits: &Limits, bytes: u64, total: u64) -> Duration {
     if limits.scrub_bytes_per_second == 0 {
         // Until the option changes.
         return Duration::from_secs(u32::MAX.into());

@@ -8,7 +8,7 @@ use crate::local::maintenance::{held, pause, settle};
 use crate::local::state::partition::Partition;
 use crate::log_config::COORDINATOR_SEGMENT_BYTES;
 use crate::options::Limits;
-use ottla_commitlog::{Cleaner, Dirtiness, Log, LogError};
+use ottla_commitlog::{Cleaner, Dirtiness, Log, LogError, UNKNOWN_TIME};
 use ottla_host::blocking;
 use ottla_proto::{COORDINATOR_TOPICS, Offset};
 use postponed::Postponed;
@@ -62,7 +62,7 @@ pub(super) async fn run(context: Arc<Context>, logs: Logs) {
             if !postponed.is_due(partition.id, Instant::now()) {
                 continue;
             }
-            let Some(now_ms) = context.cluster.clock().confirmed_ms() else { break };
+            let now_ms = context.cluster.clock().confirmed_ms().unwrap_or(UNKNOWN_TIME);
             let memory = context.limits().cleaner_key_map_bytes.min(max_memory);
             let same = cleaner.take().filter(|(known, _)| *known == memory);
             let (_, mut lent) = same.unwrap_or_else(|| (memory, Cleaner::new(memory)));
@@ -109,7 +109,7 @@ fn due(context: &Context, partition: Arc<Partition>) -> Option<Due> {
     if !log.config().cleanup.compact {
         return None;
     }
-    let now_ms = context.cluster.clock().confirmed_ms()?;
+    let now_ms = context.cluster.clock().confirmed_ms().unwrap_or(UNKNOWN_TIME);
     let id = partition.id;
     let up_to = up_to.min(context.image().compaction_limit(id));
     let limit = held(context, id).map_or(Ok(up_to), |held| log.first_held(now_ms, &held));

@@ -1,6 +1,6 @@
 //! Periodic work on logs: due syncs, retention, compaction, and expiry of idle producers.
 //! Only the leader applies retention; followers delete up to its log start. Each replica does the
-//! rest for itself, below its high watermark. Nothing expires until a majority of clocks agrees.
+//! rest for itself, below its high watermark. Nothing expires by age until a majority of clocks agrees.
 //!
 //! Not its job: which records are old (the log's configuration decides that), and deleting
 //! what the leader has deleted (the partition's actor does that at once).
@@ -11,7 +11,7 @@ use crate::local::Context;
 use crate::local::state::partition::{Message, Partition};
 use crate::options::Limits;
 use cleaner::Logs;
-use ottla_commitlog::{Held, Log, LogError, Retention};
+use ottla_commitlog::{Held, Log, LogError, Retention, UNKNOWN_TIME};
 use ottla_host::blocking;
 use ottla_metadata::image::Image;
 use ottla_metadata::records::Tiering;
@@ -156,7 +156,7 @@ async fn retain(context: &Context, partition: Arc<Partition>, log: Arc<Log>) {
     if eviction.is_none() && !log.config().cleanup.delete {
         return;
     }
-    let Some(now_ms) = context.cluster.clock().confirmed_ms() else { return };
+    let now_ms = context.cluster.clock().confirmed_ms().unwrap_or(UNKNOWN_TIME);
     let leads = partition.leading().is_some();
     let before = log.bounds().start;
     let (held, stop) = (held(context, partition.id), context.stop.clone());

@@ -1,5 +1,6 @@
 //! The leader's end of replication: one session for each connection of a follower.
 
+pub(crate) mod hashes;
 mod outgoing;
 mod push;
 mod read;

@@ -6,7 +6,7 @@ use crate::local::state::session::{Read, Turn};
 use crate::local::state::wire;
 use bytes::Bytes;
 use ottla_commitlog::format::batch_headers;
-use ottla_commitlog::{Log, LogError};
+use ottla_commitlog::{Log, LogError, Salvaged};
 use ottla_host::blocking;
 use ottla_proto::Offset;
 use ottla_proto::internal::v1::{ReadReplicaRequest, ReadReplicaResponse};
@@ -41,13 +41,22 @@ fn read(
         return Read::Ended;
     }
     let (watermark, log_start) = (status.high_watermark, status.log_start);
-    let records = |batches, next, more| Read::Records { batches, next, watermark, log_start, more };
+    let purge_horizon = log.purge_horizon();
+    let records = |batches, next, more| Read::Records {
+        batches,
+        next,
+        watermark,
+        log_start,
+        purge_horizon,
+        more,
+    };
     if turn.next >= status.log_end {
         return records(Bytes::new(), turn.next, false);
     }
     let batches = match from_log(log, status.log_end) {
-        Ok(Some(batches)) => batches,
-        Ok(None) => return Read::Deferred,
+        // The batches must belong to the horizon that is sent with them.
+        Ok(Some(batches)) if log.purge_horizon() == purge_horizon => batches,
+        Ok(_) => return Read::Deferred,
         // Either retention deleted records that the follower needs, or the log was reset
         // during the read because the leadership has ended.
         Err(LogError::OutOfRange { start, .. }) => {
@@ -87,15 +96,23 @@ pub(super) async fn for_repair(
             let (at, state) = log.producers_at(offset)?;
             (response.producers_offset, response.producers) = (at, state.into());
         } else {
-            response.batches = log.read(offset, Offset::MAX, max_bytes as usize)?;
+            // In this order, both hold even if a compaction ends during the read.
+            response.compacted_to = log.compacted_to();
+            let read = log.read(offset, Offset::MAX, max_bytes as usize).map(Salvaged::Batches);
+            match read.or_else(|_| log.salvage(offset, max_bytes as usize))? {
+                Salvaged::Batches(batches) => response.batches = batches,
+                Salvaged::HoleUntil(next) => response.next_offset = Some(next),
+            }
+            response.purge_horizon = log.purge_horizon();
         }
         Ok(response)
     });
     let response = match read.await.map_err(|lost| Status::internal(lost.to_string()))? {
         Ok(response) => response,
-        Err(LogError::OutOfRange { .. } | LogError::Corrupt { .. }) => {
-            ReadReplicaResponse::default()
+        Err(LogError::OutOfRange { start, .. }) => {
+            ReadReplicaResponse { next_offset: Some(start), ..Default::default() }
         }
+        Err(LogError::Corrupt { .. }) => ReadReplicaResponse::default(),
         Err(error) => return Err(Status::unavailable(error.to_string())),
     };
     Ok(ReadReplicaResponse { log_start, ..response })

@@ -2,7 +2,7 @@
 
 use crate::core::{Event, FollowRefusal, Peer};
 use crate::local::serve::outgoing::{Queues, queues};
-use crate::local::serve::{push, read};
+use crate::local::serve::{hashes, push, read};
 use crate::local::state::partition::Message;
 use crate::local::state::session::Session;
 use crate::local::state::wire;
@@ -13,8 +13,8 @@ use ottla_metadata::controller::MAX_LEADER_MOVES;
 use ottla_proto::internal::v1::replicate_request::Message as Body;
 use ottla_proto::internal::v1::replication_service_server::ReplicationService;
 use ottla_proto::internal::v1::{
-    Follow, Hello, HoldWritesRequest, HoldWritesResponse, ReadReplicaRequest, ReadReplicaResponse,
-    ReplicateRequest, ReplicateResponse,
+    Follow, HashRecordsRequest, HashRecordsResponse, Hello, HoldWritesRequest, HoldWritesResponse,
+    ReadReplicaRequest, ReadReplicaResponse, ReplicateRequest, ReplicateResponse,
 };
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{
@@ -78,6 +78,21 @@ impl ReplicationService for ReplicationRpc {
         });
         let finished = join_all(held).await.into_iter().flatten().collect();
         Ok(Response::new(HoldWritesResponse { finished }))
+    }
+
+    async fn hash_records(
+        &self,
+        request: Request<HashRecordsRequest>,
+    ) -> Result<Response<HashRecordsResponse>, Status> {
+        let HashRecordsRequest { cluster_id, partition, offset, max_bytes } = request.into_inner();
+        if cluster_id != self.context.cluster_id {
+            return Err(wrong_cluster(&self.context, "the caller", &cluster_id).into());
+        }
+        let unreadable = || Status::unavailable("the replica cannot be read");
+        let partition = wire::partition_id(partition.as_ref())
+            .and_then(|id| self.context.partition(id))
+            .ok_or_else(unreadable)?;
+        hashes::read(&partition, offset, max_bytes).await.map(Response::new).ok_or_else(unreadable)
     }
 
     async fn read_replica(

@@ -104,6 +104,7 @@ pub(crate) struct Incoming {
     pub(crate) base: Offset,
     pub(crate) watermark: Offset,
     pub(crate) log_start: Offset,
+    pub(crate) purge_horizon: Offset,
     pub(crate) batches: Bytes,
     /// The leader's spans for the traced writes in `batches`.
     pub(crate) trace_parents: Vec<String>,
@@ -149,6 +150,12 @@ pub(crate) struct Partition {
     pub(crate) index_error: Mutex<Option<String>>,
     /// The last epoch in which this replica asked to stop leading, because its log has a gap.
     pub(crate) resigned_in: Mutex<Option<LeaderEpoch>>,
+    /// The leader epoch when this process got the replica.
+    pub(crate) opened_in: LeaderEpoch,
+    /// The damaged offsets that no reachable copy has.
+    pub(crate) holes: Mutex<Vec<std::ops::Range<Offset>>>,
+    /// How the log differed from the leader's at the last comparison.
+    pub(crate) divergence: Mutex<Option<String>>,
 }
 
 impl Partition {
@@ -162,6 +169,7 @@ impl Partition {
         Self {
             id,
             recipient,
+            opened_in: view.leader_epoch,
             directive: watch::Sender::new(Directive::Run(Arc::new(view), remote.clone())),
             published: Arc::new(Published::new()),
             log: OnceLock::new(),
@@ -175,6 +183,8 @@ impl Partition {
             indexing: Default::default(),
             index_error: Mutex::default(),
             resigned_in: Mutex::default(),
+            holes: Mutex::default(),
+            divergence: Mutex::default(),
         }
     }
 

@@ -351,12 +351,12 @@ impl Session {
             return None;
         }
         let refusal = match read {
-            Read::Records { batches, next, watermark, log_start, more } => {
+            Read::Records { batches, next, watermark, log_start, purge_horizon, more } => {
                 place.next = next;
                 place.told = place.told.max(Some((watermark, log_start)));
                 place.cold &= more;
                 schedule.pushed(turn.id, batches.len(), more);
-                return body(turn, batches, next, watermark, log_start);
+                return body(turn, batches, next, watermark, log_start, purge_horizon);
             }
             Read::Deferred => {
                 place.cold = true;
@@ -397,6 +397,7 @@ fn body(
     next: Offset,
     high_watermark: Offset,
     log_start_offset: Offset,
+    purge_horizon: Offset,
 ) -> Option<Body> {
     let (partition, session) = (wire::key(turn.id), turn.of.session);
     let leader_epoch = turn.of.leader_epoch.0;
@@ -407,6 +408,7 @@ fn body(
             leader_epoch,
             base_offset: turn.next,
             record_batches: batches,
+            purge_horizon,
             high_watermark,
             log_start_offset,
             trace_parents: turn.partition.traced.between(turn.of.leader_epoch, turn.next, next),
@@ -425,7 +427,14 @@ fn body(
 /// Result of a read.
 pub(crate) enum Read {
     /// Records up to `next`, possibly none.
-    Records { batches: Bytes, next: Offset, watermark: Offset, log_start: Offset, more: bool },
+    Records {
+        batches: Bytes,
+        next: Offset,
+        watermark: Offset,
+        log_start: Offset,
+        purge_horizon: Offset,
+        more: bool,
+    },
     /// The records are only on the disk, or too large to be sent whole.
     Deferred,
     /// The leadership ended, so the partition is no longer served.

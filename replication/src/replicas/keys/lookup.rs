@@ -123,7 +123,7 @@ impl<'a> Lookup<'a> {
             let start = index.partition.log_start();
             let goal = goal
                 .unwrap_or(self.status()?.high_watermark)
-                .max(index.log.compacted_to())
+                .max(index.log.cleaned_to())
                 .max(start);
             self.catch_up(goal).await?;
             let (log, key, offsets) =
@@ -216,7 +216,7 @@ impl<'a> Lookup<'a> {
         let (mut indexed, mut indexed_to) = (found.offsets.first().copied(), found.indexed_to);
         // A local entry may have outlived its record, and a condition must agree with a read.
         let local = indexed.filter(|it| *it >= log.bounds().start);
-        if local > expected || indexed.is_some_and(|it| it < log.compacted_to()) {
+        if local > expected || indexed.is_some_and(|it| it < log.cleaned_to()) {
             let (record, searched_to) = Box::pin(self.latest(key)).await?;
             (indexed, indexed_to) = (record.map(|it| it.offset), searched_to);
         }
@@ -246,7 +246,7 @@ impl<'a> Lookup<'a> {
             version,
             records,
             next,
-            cleaned_to: self.index.partition.log_start().max(self.index.log.compacted_to()),
+            cleaned_to: self.index.partition.log_start().max(self.index.log.cleaned_to()),
         };
         let (Some(latest), _) = self.latest(key).await? else {
             return Ok(finish(None, Vec::new(), None));

@@ -57,6 +57,8 @@ impl Log {
                 return Ok(false);
             }
         }
+        // Until it is stored, the horizon would move with `clean_to`.
+        self.store_horizon(self.purge_horizon())?;
         let path = self.dir.join(CLEANER_FILE);
         write_atomically(self.vfs(), &path, clean_to.to_string().as_bytes())
             .map_err(|error| self.offline_unless_full(LogError::io("write", &path, error)))?;
@@ -69,6 +71,7 @@ impl Log {
     /// `shape`.
     pub(in crate::log) fn forget_clean_beyond(&self, end: Offset) -> Result<(), LogError> {
         if self.state.read().clean_to > end {
+            self.store_horizon(self.purge_horizon())?;
             self.forget_sizes()?;
             remove(self.vfs(), &self.dir).map_err(|error| self.offline(error))?;
             self.state.write().clean_to = 0;

@@ -63,6 +63,8 @@ pub(super) struct Rules<'a> {
     pub(super) now_ms: i64,
     pub(super) delete_retention_ms: u64,
     pub(super) keeps_tombstones: bool,
+    /// The offset after the last batch from which an expired tombstone or marker was removed.
+    pub(super) purged_to: Offset,
     /// Log start offset: nothing below can be read.
     pub(super) start: Offset,
     /// The keys from the first dirty offset up to here are known. Records from here on stay.
@@ -117,12 +119,11 @@ impl Transactions {
 
     /// Whether `header` belongs to the data of an aborted transaction.
     pub(super) fn aborts(&self, header: &BatchHeader) -> bool {
-        header.is_transactional()
-            && !header.is_control()
-            && self.aborted.get(&header.producer_id).is_some_and(|all| {
-                all.iter()
-                    .any(|txn| (txn.first_offset..txn.last_offset).contains(&header.base_offset))
-            })
+        !header.is_control()
+            && self
+                .aborted
+                .get(&header.producer_id)
+                .is_some_and(|all| all.iter().any(|txn| txn.covers(header)))
     }
 }
 
@@ -149,6 +150,9 @@ impl Rules<'_> {
         } else {
             self.judge_data(header, records()?)
         };
+        if fate != Fate::Whole && self.passed(header) {
+            self.purged_to = header.next_offset();
+        }
         if header.is_transactional() && !header.is_control() && fate != Fate::Nothing {
             self.transactions.with_data.insert(header.producer_id);
         }
@@ -212,7 +216,9 @@ impl Rules<'_> {
     /// Only for a batch that is clean as a whole: before that, records that a tombstone
     /// deletes may still be read.
     fn may_stamp(&self, header: &BatchHeader) -> bool {
-        header.delete_horizon_ms().is_none() && header.last_offset() < self.clean_to
+        self.now_ms != crate::UNKNOWN_TIME
+            && header.delete_horizon_ms().is_none()
+            && header.last_offset() < self.clean_to
     }
 
     fn horizon(&self) -> i64 {

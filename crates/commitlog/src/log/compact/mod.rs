@@ -28,6 +28,7 @@ mod checkpoint;
 mod decide;
 mod files;
 mod follow;
+mod horizon;
 mod keymap;
 mod map;
 mod range;
@@ -42,6 +43,8 @@ mod thin;
 pub(crate) use checkpoint::CLEANER_FILE;
 pub(in crate::log) use checkpoint::read as read_clean;
 pub(in crate::log) use follow::rest_of_placeholder;
+pub(crate) use horizon::HORIZON_FILE;
+pub(in crate::log) use horizon::read as read_horizon;
 pub use keymap::{Cleaner, DEFAULT_KEY_MAP_BYTES};
 pub use range::Dirtiness;
 pub use repair::Repair;
@@ -199,6 +202,7 @@ impl Log {
             now_ms,
             delete_retention_ms: config.delete_retention_ms,
             keeps_tombstones: config.keeps_tombstones,
+            purged_to: 0,
             start: range.start,
             clean_to,
             keys,
@@ -232,6 +236,8 @@ impl Log {
         let new = rewrite::rewrite(self, old, rules, pace);
         let cleaned = cleaned_path(&self.dir, old[0].segment.base);
         let outcome = match new {
+            // A replica has fallen behind or was added meanwhile, and would have to start afresh.
+            Ok(new) if new.purged_to > 0 && self.config().keeps_tombstones => Ok((false, 0, 0)),
             Ok(new) if !new.changed => {
                 remove_unfinished(self.vfs(), &cleaned)?;
                 return Ok(true);

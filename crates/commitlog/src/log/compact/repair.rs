@@ -5,8 +5,11 @@ use super::files::{cleaned_path, remove_unfinished, temporary_path};
 use super::follow::part_of_placeholder;
 use super::rewrite::Rewritten;
 use crate::LogError;
-use crate::format::{BatchHeader, batch_headers, check_batch};
+use crate::format::{
+    BatchHeader, Placeholder, TimestampType, batch_headers, check_batch, encode_placeholder,
+};
 use crate::log::epochs::Epochs;
+use crate::log::holes::Salvaged;
 use crate::log::segment::Segment;
 use crate::log::snapshots::Restored;
 use crate::log::walk::{HEADERS_CHUNK_BYTES, SCAN_CHUNK_BYTES};
@@ -34,6 +37,7 @@ pub struct Repair {
     /// The repair also stops where the log diverges from the leader's.
     split_offset: Offset,
     contradicts_epochs: bool,
+    purged_to: Offset,
 }
 
 impl Log {
@@ -77,6 +81,7 @@ impl Log {
             split_bytes,
             split_offset,
             contradicts_epochs: false,
+            purged_to: 0,
         })
     }
 
@@ -146,6 +151,13 @@ impl Repair {
         self.old.segment.is_outdated.load(Relaxed)
     }
 
+    /// Whether the whole segment is replaced, and everything before it has been purged.
+    #[must_use]
+    pub fn replaces_prefix(&self) -> bool {
+        self.is_outdated()
+            && self.log.purge_horizon().max(self.log.bounds().start) >= self.old.segment.base
+    }
+
     /// Makes an outdated segment readable, because no better copy exists.
     pub fn accept_outdated(&self) {
         self.old.segment.is_outdated.store(false, Relaxed);
@@ -156,10 +168,42 @@ impl Repair {
     /// # Errors
     /// As [`append`](Self::append).
     pub fn copy_local(&mut self) -> Result<u64, LogError> {
-        match self.log.read_from_disk(self.remaining.start, SCAN_CHUNK_BYTES) {
-            Ok(batches) => self.append(&batches, false),
-            Err(_) => Ok(0),
+        match self.log.salvage(self.remaining.start, SCAN_CHUNK_BYTES) {
+            Ok(Salvaged::Batches(batches)) => self.append(&batches, false),
+            Ok(Salvaged::HoleUntil(_)) | Err(_) => Ok(0),
         }
+    }
+
+    /// Notes that appended batches may lack the tombstones and markers below `horizon`.
+    pub fn raise_purge_horizon(&mut self, horizon: Offset) {
+        self.purged_to = self.purged_to.max(horizon);
+    }
+
+    /// Replaces the next offsets below `end` by a placeholder, as far as they have one leader epoch.
+    /// Returns its size: 0 if that epoch is unknown.
+    ///
+    /// # Errors
+    /// As [`append`](Self::append).
+    pub fn give_up(&mut self, end: Offset) -> Result<u64, LogError> {
+        let base_offset = self.remaining.start;
+        let Some(epoch) = self.log.epoch_of(base_offset).and_then(|it| self.log.end_of_epoch(it))
+        else {
+            return Ok(0);
+        };
+        let placeholder = Placeholder {
+            base_offset,
+            last_offset: end
+                .min(epoch.end_offset)
+                .clamp(base_offset + 1, base_offset + i32::MAX as u64)
+                - 1,
+            leader_epoch: epoch.epoch,
+            max_timestamp_ms: 0,
+            timestamp_type: TimestampType::CreateTime,
+            producer: None,
+            transactional: false,
+            control: false,
+        };
+        self.append(&encode_placeholder(&placeholder).freeze(), false)
     }
 
     /// Appends as many of `batches` as are valid and continue the segment, and returns their size.
@@ -232,7 +276,12 @@ impl Repair {
         let cleaned = cleaned_path(&log.dir, base);
         vfs.rename(&self.path, &cleaned)
             .map_err(|error| LogError::io("rename", &cleaned, error))?;
-        let new = Rewritten { slot: self.new.clone(), changed: true, removed: 0 };
+        let new = Rewritten {
+            slot: self.new.clone(),
+            changed: true,
+            removed: 0,
+            purged_to: self.purged_to.min(end),
+        };
         if !log.swap(self.generation, std::slice::from_ref(&self.old), end, new)? {
             return remove_unfinished(vfs, &cleaned).map(|()| false);
         }

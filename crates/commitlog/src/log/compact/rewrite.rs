@@ -24,6 +24,8 @@ pub(super) struct Rewritten {
     pub(super) changed: bool,
     /// Number of records that were removed.
     pub(super) removed: u64,
+    /// The lowest purge horizon that the log needs with it.
+    pub(super) purged_to: ottla_proto::Offset,
 }
 
 struct Output<'a> {
@@ -82,7 +84,12 @@ pub(super) fn rewrite(
         let operation = "fdatasync";
         LogError::Io { operation, path: path.clone(), source }
     })?;
-    Ok(Rewritten { slot: Slot { segment: segment.into(), size }, changed, removed })
+    Ok(Rewritten {
+        slot: Slot { segment: segment.into(), size },
+        changed,
+        removed,
+        purged_to: rules.purged_to,
+    })
 }
 
 impl Output<'_> {

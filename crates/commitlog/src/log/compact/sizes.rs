@@ -37,6 +37,18 @@ impl Log {
         self.remove_durably(SIZES_FILE).map_err(|error| self.offline(error))
     }
 
+    /// Treats the segments that start below `end` as outdated, so that repairs replace them entirely.
+    pub fn mark_outdated(&self, end: ottla_proto::Offset) {
+        let slots = self.state.read().slots.clone();
+        for slot in slots[..slots.len() - 1].iter().filter(|slot| slot.segment.base < end) {
+            slot.segment.is_outdated.store(true, Relaxed);
+            self.record_damage(
+                slot.segment.base,
+                &"it may have records that other replicas have deleted",
+            );
+        }
+    }
+
     /// Records the segments whose size has changed as damaged.
     pub(in crate::log) fn find_outdated(&self) -> Result<(), LogError> {
         let (slots, clean_to) = {

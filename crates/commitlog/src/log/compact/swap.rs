@@ -53,6 +53,7 @@ impl Log {
                 return Ok(false);
             }
         }
+        self.store_horizon(self.purge_horizon().max(new.purged_to))?;
         self.forget_sizes()?;
         let swap = swap_path(&self.dir, base, end);
         (self.vfs().rename(&cleaned_path(&self.dir, base), &swap))

@@ -45,6 +45,7 @@ impl Log {
                 now_ms,
                 delete_retention_ms: config.delete_retention_ms,
                 keeps_tombstones: config.keeps_tombstones,
+                purged_to: 0,
                 start: range.start,
                 clean_to: range.end,
                 keys: Keys::Ignored(held),

@@ -6,6 +6,8 @@
 //! forget: 2 · name length u16 · log name
 //! ```
 
+use crate::format::{batch_headers, check_batch};
+use crate::log::torn::flipped_bit;
 use bytes::{Buf as _, BufMut as _, Bytes};
 use ottla_proto::Offset;
 
@@ -26,10 +28,6 @@ pub(super) struct FrameBuilder<'a> {
 }
 
 impl<'a> FrameBuilder<'a> {
-    pub(super) fn is_empty(&self) -> bool {
-        self.records.is_empty()
-    }
-
     pub(super) fn append(
         &mut self,
         log: &str,
@@ -116,6 +114,35 @@ impl<'a> Frame<'a> {
             ];
             let confirms_crc = || fields.into_iter().fold(0, crc32c::crc32c_append) == crc;
             ((at == end && is_next(frame.sequence)) || confirms_crc()).then_some((at, frame))
+        })
+    }
+
+    /// Corrects the frame at the start of `bytes`, if one flipped bit explains why it is invalid. A
+    /// damaged last frame is otherwise indistinguishable from an unfinished write.
+    pub(super) fn correct(bytes: &mut [u8], accepts: impl Fn(u64) -> bool) -> bool {
+        let Some(mut header) = bytes.get(..HEADER_BYTES) else { return false };
+        let (crc, _, length) = (header.get_u32(), header.get_u64(), header.get_u32());
+        let covered = CRC_BYTES..HEADER_BYTES + length as usize;
+        let by_crc = bytes.get(covered.clone()).and_then(|it| match crc32c::crc32c(it) ^ crc {
+            difference if difference.is_power_of_two() => {
+                Some(difference.swap_bytes().ilog2() as usize)
+            }
+            difference => flipped_bit(difference, covered),
+        });
+        let of_length = 8 * (HEADER_BYTES - size_of::<u32>())..8 * HEADER_BYTES;
+        by_crc.into_iter().chain(of_length).any(|bit| {
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            // Other damage matches some bit by chance, but then fails the CRC of a batch.
+            let is_intact = Frame::parse(bytes, &accepts).is_some_and(|it| it.has_intact_batches());
+            bytes[bit / 8] ^= u8::from(!is_intact) << (bit % 8);
+            is_intact
+        })
+    }
+
+    fn has_intact_batches(&self) -> bool {
+        self.records().filter_map(|(_, append)| append).all(|Append { bytes, .. }| {
+            batch_headers(bytes)
+                .all(|it| it.is_ok_and(|(_, range)| check_batch(&bytes[range]).is_ok()))
         })
     }
 

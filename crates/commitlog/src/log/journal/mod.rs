@@ -22,7 +22,7 @@ mod tests;
 pub(super) use member::UnsyncedTail;
 pub(crate) use replay::{Tails, tails, unapplied};
 
-use crate::{Log, LogConfig, LogError, OpenMode, Recovery, Shared};
+use crate::{Expected, Log, LogConfig, LogError, OpenMode, Recovery, Shared};
 use file::JournalFile;
 use frame::FrameBuilder;
 use ottla_proto::Offset;
@@ -51,6 +51,8 @@ struct State {
     previous: JournalFile,
     /// Of the next frame.
     sequence: u64,
+    /// The log that the last frame forgot. The next frame repeats that, in case this one is damaged.
+    forgotten: Option<String>,
     /// The first I/O error. A failed fdatasync is never retried.
     failure: Option<String>,
 }
@@ -86,7 +88,8 @@ impl Journal {
         let [active, previous] = FILE_NAMES.map(|name| JournalFile::new(dir.join(name)));
         // Unpredictable, so that no producer can plant a valid frame inside a record.
         let sequence = rand::random::<u64>() >> 1;
-        let state = Mutex::new(State { active, previous, sequence, failure: None });
+        let state =
+            Mutex::new(State { active, previous, sequence, forgotten: None, failure: None });
         let file_bytes = bytes / 2;
         Ok(Arc::new(Self {
             shared: Arc::clone(shared),
@@ -115,11 +118,13 @@ impl Journal {
         dir: &Path,
         config: LogConfig,
         mode: OpenMode,
+        expected: Expected,
     ) -> Result<(Log, Recovery), LogError> {
         // A failed journal may hold records of a deleted log with the same name.
         self.state.lock().check_online()?;
         let set_aside = super::salvage::tail_dir(dir, self.opened_ms);
-        let (mut log, recovery) = Log::open_as(&self.shared, dir, config, mode, Some(&set_aside))?;
+        let (mut log, recovery) =
+            Log::open_as(&self.shared, dir, config, mode, Some(&set_aside), expected)?;
         let name = dir.strip_prefix(&self.dir).ok().and_then(Path::to_str);
         log.journal = name.map(|name| Membership { journal: Arc::clone(self), name: name.into() });
         Ok((log, recovery))
@@ -142,12 +147,13 @@ impl Journal {
             Some((name, tail))
         };
         let tails: Vec<_> = logs.iter().map(take).collect();
-        let mut frame = FrameBuilder::default();
+        let mut frame = state.start_frame();
         for (name, tail) in tails.iter().flatten() {
             frame.append(name, tail.segment, tail.position, &tail.chunks);
         }
         let started = Instant::now();
-        let written = if frame.is_empty() { Ok(()) } else { self.write(&mut state, frame) };
+        let written =
+            if tails.iter().all(Option::is_none) { Ok(()) } else { self.write(&mut state, frame) };
         let synced = logs.iter().zip(tails).map(|(log, tail)| match (tail?.1, &written) {
             (tail, Ok(())) => Some(log.mark_journaled(&tail, started.elapsed())),
             (_, Err(LogError::DiskFull { .. })) => None,
@@ -162,6 +168,7 @@ impl Journal {
         let written = state.active.append(&self.shared, &frame, state.sequence, self.file_bytes);
         state.note_failure(written)?;
         state.sequence += 1;
+        state.forgotten = None;
         Ok(())
     }
 
@@ -200,7 +207,7 @@ impl Journal {
         if !state.active.logs.contains_key(name) && !state.previous.logs.contains_key(name) {
             return Ok(());
         }
-        let mut frame = FrameBuilder::default();
+        let mut frame = state.start_frame();
         frame.forget(name);
         match self.write(&mut state, frame) {
             // Emptying needs no space, and deleting a log must work on a full disk.
@@ -212,12 +219,23 @@ impl Journal {
                 }
                 emptied
             }
-            written => written.map(|()| state.remove(name)),
+            written => written.map(|()| {
+                state.remove(name);
+                state.forgotten = Some(name.to_owned());
+            }),
         }
     }
 }
 
 impl State {
+    fn start_frame<'a>(&self) -> FrameBuilder<'a> {
+        let mut frame = FrameBuilder::default();
+        if let Some(name) = &self.forgotten {
+            frame.forget(name);
+        }
+        frame
+    }
+
     fn check_online(&self) -> Result<(), LogError> {
         self.failure.clone().map_or(Ok(()), |reason| Err(LogError::Offline { reason }))
     }

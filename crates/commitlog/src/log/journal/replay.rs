@@ -23,7 +23,7 @@ pub(super) fn replay(vfs: &dyn Vfs, dir: &Path, now_ms: i64) -> Result<(), LogEr
     let files = read_files(vfs, dir)?;
     let Contents { segments, skipped, corrupt } = contents(vfs, dir, &files)?;
     if let Some(path) = corrupt {
-        tracing::error!(path = %path.display(), "the journal is corrupt: skipping its older part");
+        tracing::error!(path = %path.display(), "the journal is corrupt: skipping the damaged frames");
         mark_all_suspect(vfs, &dir.join("partitions"))?;
     }
     for (path, appends) in &skipped {
@@ -77,7 +77,7 @@ fn mark_all_suspect(vfs: &dyn Vfs, logs: &Path) -> Result<(), LogError> {
     };
     for log in list(logs)?.into_iter().map(|name| logs.join(name)) {
         if list(&log)?.iter().any(|name| name == EPOCHS_FILE) {
-            evidence::write_marker(vfs, &log, "the journal was corrupt")?;
+            evidence::write_tail_marker(vfs, &log, "the journal was corrupt")?;
         }
     }
     Ok(())
@@ -88,7 +88,7 @@ fn mark_all_suspect(vfs: &dyn Vfs, logs: &Path) -> Result<(), LogError> {
 pub(crate) struct Unapplied {
     /// The segments that lack bytes of the journal, each with the position of the first such append.
     pub(crate) segments: Vec<(PathBuf, u64)>,
-    /// The file whose frames follow a corrupt one. Replay skips all frames before that.
+    /// The file whose frames follow a corrupt one.
     pub(crate) corrupt: Option<PathBuf>,
 }
 
@@ -154,8 +154,23 @@ fn read_files(vfs: &dyn Vfs, dir: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>, LogE
             Err(error) => return Err(LogError::io("read", &path, error)),
         }
     }
+    files.iter_mut().for_each(|(path, bytes)| correct_frames(path, bytes));
     files.sort_by_cached_key(|(_, bytes)| first_frame(bytes).map(|(_, frame)| frame.sequence));
     Ok(files)
+}
+
+fn correct_frames(path: &Path, bytes: &mut [u8]) {
+    let (mut position, mut expected) = (0, None);
+    loop {
+        let is_next = |sequence| expected.is_none_or(|it| it == sequence);
+        if let Some(frame) = Frame::parse(&bytes[position..], is_next) {
+            (position, expected) = (position + frame.len(), Some(frame.sequence.wrapping_add(1)));
+        } else if Frame::correct(&mut bytes[position..], is_next) {
+            tracing::warn!(path = %path.display(), position, "corrected a flipped bit in the journal");
+        } else {
+            return;
+        }
+    }
 }
 
 fn first_frame(bytes: &[u8]) -> Option<(usize, Frame<'_>)> {
@@ -182,7 +197,7 @@ struct Contents<'a> {
     /// The appends to replay. Only the last segment of a log needs any: the others were synced when
     /// they were finished, and may have been compacted since.
     segments: Vec<(PathBuf, Vec<Append<'a>>)>,
-    /// The appends before a corrupt frame.
+    /// The appends that a corrupt frame has probably cancelled.
     skipped: Vec<(PathBuf, Vec<Append<'a>>)>,
     corrupt: Option<&'a Path>,
 }
@@ -210,12 +225,43 @@ fn contents<'a>(
         for (log, append) in frame.records() {
             match append {
                 Some(append) => logs.entry(log).or_default().push(append),
-                None => drop(logs.remove(log)),
+                None => drop((logs.remove(log), skipped.remove(log))),
             }
         }
     }
-    let skipped = by_last_segment(vfs, dir, skipped)?;
-    Ok(Contents { segments: by_last_segment(vfs, dir, logs)?, skipped, corrupt })
+    let mut skipped = by_last_segment(vfs, dir, skipped)?;
+    let mut segments = BTreeMap::from_iter(by_last_segment(vfs, dir, logs)?);
+    for (path, earlier) in &mut skipped {
+        let later = segments.entry(path.clone()).or_default();
+        if !was_truncated(vfs, path, earlier, later.first())
+            .map_err(|error| LogError::io("read", path, error))?
+        {
+            later.splice(..0, earlier.drain(..));
+        }
+    }
+    Ok(Contents { segments: Vec::from_iter(segments), skipped, corrupt })
+}
+
+/// Whether the segment or a later append shows that a log was truncated after these appends. Otherwise
+/// they overwrite nothing: at worst they restore a tail that the replica truncates again.
+fn was_truncated(
+    vfs: &dyn Vfs,
+    segment: &Path,
+    appends: &[Append<'_>],
+    later: Option<&Append<'_>>,
+) -> io::Result<bool> {
+    let (file, mut end) = (vfs.open_read_only(segment)?, 0);
+    for Append { position, bytes, .. } in appends {
+        let mut stored = Vec::new();
+        file.read_at(*position, bytes.len(), &mut stored)?;
+        if *position < end
+            || stored.iter().zip(*bytes).any(|(stored, byte)| ![0, *byte].contains(stored))
+        {
+            return Ok(true);
+        }
+        end = position.saturating_add(bytes.len() as u64);
+    }
+    Ok(later.is_some_and(|it| it.position < end))
 }
 
 fn by_last_segment<'a>(

@@ -11,6 +11,8 @@ use rand::{RngExt as _, SeedableRng as _};
 
 const DIR: &str = "/data";
 const LARGE: u64 = 1 << 20;
+/// A mask of more than one bit.
+const UNCORRECTABLE: u8 = 0b110;
 
 fn open(vfs: &SimVfs, bytes: u64) -> Arc<Journal> {
     Journal::open(&Shared::new(Arc::new(vfs.clone())), Path::new(DIR), bytes, NOW).expect("replays")
@@ -22,7 +24,9 @@ fn log_dir(index: usize) -> PathBuf {
 
 fn try_log(journal: &Arc<Journal>, index: usize, config: LogConfig) -> Result<Arc<Log>, LogError> {
     let config = LogConfig { journaled: true, ..config };
-    Ok(Arc::new(journal.open_log(&log_dir(index), config, OpenMode::Recover)?.0))
+    Ok(Arc::new(
+        journal.open_log(&log_dir(index), config, OpenMode::Recover, Default::default())?.0,
+    ))
 }
 
 fn log(journal: &Arc<Journal>, index: usize) -> Arc<Log> {
@@ -229,7 +233,7 @@ fn a_corrupt_frame_does_not_bring_truncated_records_back() {
     let forget_frame = journal.state.lock().active.len();
     cut.truncate_to(0).expect("truncates");
     assert!(write(&journal, &other, "later"));
-    vfs.corrupt(&Path::new(DIR).join("journal-0"), forget_frame, 1).expect("exists");
+    vfs.corrupt(&Path::new(DIR).join("journal-0"), forget_frame, UNCORRECTABLE).expect("exists");
     lose_tail(&vfs, 1);
     let corrupt = unapplied(&vfs, Path::new(DIR)).expect("reads").corrupt;
     assert_eq!(corrupt, Some(Path::new(DIR).join("journal-0")));
@@ -239,21 +243,40 @@ fn a_corrupt_frame_does_not_bring_truncated_records_back() {
 }
 
 #[test]
-fn cached_records_before_a_corrupt_frame_are_set_aside() -> Result<(), Box<dyn std::error::Error>> {
+fn cached_records_around_a_corrupt_frame_survive() -> Result<(), Box<dyn std::error::Error>> {
     let vfs = SimVfs::new();
     let (journal, killed) = with_cached_record(&vfs);
     let (cached, frame) = (killed.read(2, 3, 1)?, journal.state.lock().active.len());
     assert!(write(&journal, &killed, "corrupt") && write(&journal, &killed, "later"));
-    vfs.corrupt(&Path::new(DIR).join("journal-0"), frame, 1)?;
+    let later = killed.read(4, 5, 1)?;
+    vfs.corrupt(&Path::new(DIR).join("journal-0"), frame, UNCORRECTABLE)?;
     vfs.close_all();
     let torn = vfs.open(&log_path(&log_dir(0), 0))?;
     torn.write_all_at(torn.len()?, &[&cached[..10]])?;
     assert!(tails(&vfs, Path::new(DIR))?.is_corrupt);
-    assert_eq!(contents(&log(&open(&vfs, LARGE), 0)), ["a", "b"]);
-    let (dir, mut kept) = (crate::log::salvage::tail_dir(&log_dir(0), NOW - 1), Vec::new());
-    vfs.open(&log_path(&dir, 2))?.read_at(0, 1 << 20, &mut kept)?;
-    assert_eq!(kept, cached);
+
+    let reopened = log(&open(&vfs, LARGE), 0);
+    assert_eq!(reopened.read(2, 3, 1)?, cached);
+    assert_eq!(reopened.salvage(3, 1)?, crate::Salvaged::HoleUntil(4));
+    assert_eq!(reopened.salvage(4, 1)?, crate::Salvaged::Batches(later));
     Ok(())
+}
+
+#[test]
+fn any_single_flipped_bit_is_corrected() {
+    for position in 0.. {
+        let vfs = SimVfs::new();
+        let (journal, _killed) = with_cached_record(&vfs);
+        if position == journal.state.lock().active.len() {
+            break;
+        }
+        vfs.corrupt(&Path::new(DIR).join("journal-0"), position, 1 << (position % 8))
+            .expect("exists");
+        lose_tail(&vfs, 0);
+        let reopened = log(&open(&vfs, LARGE), 0);
+        assert_eq!(contents(&reopened), ["a", "b", "c"], "{position}");
+        assert!(!reopened.is_suspect(), "{position}");
+    }
 }
 
 #[test]
@@ -268,7 +291,7 @@ fn any_flipped_byte_of_the_first_frame_is_reported() {
         }
         assert!(write(&journal, &second, "second"));
         let path = Path::new(DIR).join("journal-0");
-        vfs.corrupt(&path, position, 4).expect("exists");
+        vfs.corrupt(&path, position, UNCORRECTABLE).expect("exists");
         lose_tail(&vfs, 1);
         assert_eq!(
             unapplied(&vfs, Path::new(DIR)).expect("reads").corrupt,

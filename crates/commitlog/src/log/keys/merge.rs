@@ -46,7 +46,7 @@ impl Survivors {
 impl Log {
     /// The runs to merge next, and whether to search the log for their records.
     fn plan_merge(&self, log_start: Offset) -> Option<(Vec<Arc<Run>>, bool)> {
-        let deleted_to = log_start.max(self.compacted_to());
+        let deleted_to = log_start.max(self.cleaned_to());
         let index = self.key_index()?;
         let (mut newer, mut first) = (0, None);
         for (position, run) in index.runs.iter().enumerate().rev() {
@@ -87,7 +87,7 @@ impl Log {
         } else {
             first.coverage.from
         };
-        let compacted_to = self.compacted_to().clamp(from, last.end);
+        let compacted_to = self.cleaned_to().clamp(from, last.end);
         let survivors = self.survivors(from..if prunes { compacted_to } else { from })?;
         let mut merged = self.merge_runs(&inputs)?.peekable();
         let mut live = std::iter::from_fn(|| {

@@ -113,7 +113,7 @@ impl Log {
 
     /// Below this offset, each key has at most one record.
     #[must_use]
-    pub fn compacted_to(&self) -> Offset {
+    pub fn cleaned_to(&self) -> Offset {
         self.state.read().clean_to
     }
 
@@ -127,7 +127,7 @@ impl Log {
         direction: Direction,
         limit: usize,
     ) -> Option<KeyOffsets> {
-        let compacted = offsets.start..self.compacted_to();
+        let compacted = offsets.start..self.cleaned_to();
         let is_latest = (direction, limit, offsets.end) == (Direction::NewestFirst, 1, Offset::MAX);
         if !is_latest
             && !compacted.is_empty()
@@ -136,8 +136,7 @@ impl Log {
             offsets.start = survivor;
         }
         // A merge may have dropped an entry whose successor is not indexed yet.
-        self.search(key, offsets, direction, limit)
-            .filter(|it| it.indexed_to >= self.compacted_to())
+        self.search(key, offsets, direction, limit).filter(|it| it.indexed_to >= self.cleaned_to())
     }
 
     fn search(

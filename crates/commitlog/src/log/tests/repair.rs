@@ -13,7 +13,9 @@ pub(super) fn replica(vfs: &SimVfs, mode: OpenMode) -> Arc<Log> {
 pub(super) fn replica_with(vfs: &SimVfs, config: LogConfig, mode: OpenMode) -> Arc<Log> {
     let shared = Shared::new(Arc::new(vfs.clone()));
     Arc::new(
-        Log::open_as(&shared, dir(), config, mode, Some(Path::new(SET_ASIDE))).expect("opens").0,
+        Log::open_as(&shared, dir(), config, mode, Some(Path::new(SET_ASIDE)), Default::default())
+            .expect("opens")
+            .0,
     )
 }
 
@@ -213,14 +215,17 @@ fn recovery_keeps_the_evidence_and_the_truncated_bytes() {
     let (vfs, bases) = written();
     let last = bases[bases.len() - 1];
     drop(vfs.remove_file(&dir().join(crate::log::RECOVERY_POINT_FILE)));
-    // The leader epoch of the segment's first batch rises, so the second seems to go back.
-    vfs.corrupt(&log_path(dir(), last), 15, 1).expect("exists");
+    // Nothing intact follows the last batch, whose offset becomes wrong.
+    let position =
+        replica(&written().0, OpenMode::Clean).read(last, 27, 1 << 20).expect("reads").len();
+    vfs.corrupt(&log_path(dir(), last), position as u64 + 7, 1).expect("exists");
     drop(replica(&vfs, OpenMode::Recover));
     vfs.crash(1);
     let log = replica(&vfs, OpenMode::Recover);
-    assert_eq!((log.bounds().end, log.is_suspect()), (last + 1, true));
+    assert_eq!((log.bounds().end, log.is_suspect()), (27, true));
     log.clear_suspicion().expect("clears");
     assert!(!replica(&vfs, OpenMode::Recover).is_suspect());
+    vfs.corrupt(&log_path(Path::new(SET_ASIDE), 27), 7, 1).expect("was set aside");
     let shared = Shared::new(Arc::new(vfs.clone()));
     let (tail, _) =
         Log::open(&shared, Path::new(SET_ASIDE), small(), OpenMode::Recover).expect("opens");
@@ -231,7 +236,7 @@ fn recovery_keeps_the_evidence_and_the_truncated_bytes() {
 }
 
 #[test]
-fn any_flipped_bit_in_the_recovered_tail_makes_a_log_suspect() {
+fn any_flipped_bit_in_the_recovered_tail_is_noticed_and_costs_only_its_batch() {
     let killed = || {
         let vfs = SimVfs::new();
         let log = replica(&vfs, OpenMode::Recover);
@@ -240,10 +245,27 @@ fn any_flipped_bit_in_the_recovered_tail_makes_a_log_suspect() {
         vfs
     };
     let path = log_path(dir(), 0);
+    let source = replica(&killed(), OpenMode::Recover);
+    let batches = [0, 1, 2].map(|offset| source.read(offset, offset + 1, 1).expect("intact"));
     for bit in 0..8 * killed().open(&path).and_then(|file| file.len()).expect("exists") {
         let vfs = killed();
         vfs.corrupt(&path, bit / 8, 1 << (bit % 8)).expect("exists");
-        assert!(replica(&vfs, OpenMode::Recover).is_suspect(), "bit {bit}");
+        let (log, damaged) = (replica(&vfs, OpenMode::Recover), bit / 8 / batches[0].len() as u64);
+        for offset in (0..3).filter(|offset| *offset != damaged) {
+            let intact = crate::Salvaged::Batches(batches[offset as usize].clone());
+            assert_eq!(log.salvage(offset, 1).ok(), Some(intact), "bit {bit}");
+        }
+        // If the first epoch is too low, the checkpoint might be wrong instead.
+        if damaged == 2 || bit == 8 * 15 + 1 {
+            assert!(log.is_suspect(), "bit {bit}");
+        } else {
+            assert_eq!(
+                repair(&log, &source, false).map(|bytes| bytes > 0),
+                Some(true),
+                "bit {bit}"
+            );
+            assert_intact(&vfs, &source);
+        }
     }
 }
 

@@ -500,6 +500,10 @@ impl<T> Group<T> {
     }
 
     /// Goes on without these members.
+    pub(super) fn remove_members(&mut self, now: Millis) -> Vec<Answered<T>> {
+        self.without(self.members.keys().cloned().collect(), now)
+    }
+
     fn without(&mut self, gone: Vec<String>, now: Millis) -> Vec<Answered<T>> {
         let mut answered = Vec::new();
         let before = self.members.len();

@@ -178,6 +178,13 @@ impl<T> ClassicGroups<T> {
         group.leave(leaving, now)
     }
 
+    /// Removes all members of a group, as if their sessions had expired.
+    pub fn remove_members(&mut self, id: &GroupId, now: Millis) -> Vec<Answered<T>> {
+        let Some(group) = self.groups.get_mut(id) else { return Vec::new() };
+        self.dirty.insert(id.clone());
+        group.remove_members(now)
+    }
+
     /// Whether a member of this generation may commit offsets now, which also counts as a
     /// heartbeat.
     ///

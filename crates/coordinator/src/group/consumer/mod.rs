@@ -41,6 +41,7 @@ mod pace;
 mod pending;
 mod reconcile;
 mod records;
+mod rewind;
 mod sessions;
 mod silence;
 mod subscription;
@@ -138,14 +139,16 @@ pub struct Groups {
     confirmed: Option<Millis>,
     /// When the silent members were last written to the log.
     told_silence: Millis,
+    /// The losses that all offsets account for.
+    losses: ottla_metadata::image::Losses,
 }
 
 impl Groups {
     /// Starts without groups. [`Self::replay`] adds those from the log.
     #[must_use]
     pub fn new(options: GroupOptions) -> Self {
-        let (groups, sessions, patterns) = Default::default();
-        Self { options, groups, sessions, patterns, confirmed: None, told_silence: 0 }
+        let (groups, sessions, patterns, losses) = Default::default();
+        Self { options, losses, groups, sessions, patterns, confirmed: None, told_silence: 0 }
     }
 
     /// Applies a record: the only thing that changes a group.

@@ -63,7 +63,7 @@ impl Groups {
         check_committer(group, committer)?;
         check_metadata(&commits)?;
         let record = |commit: Commit| {
-            let (partition, record) = offset_record(group, commit, now);
+            let (partition, record) = offset_record(group, commit, &self.losses, now);
             Record::Offset(id.clone(), partition, Some(record))
         };
         let mut records: Vec<_> = commits.into_iter().map(record).collect();
@@ -207,6 +207,7 @@ impl Group {
 pub(super) fn offset_record(
     group: &Group,
     commit: Commit,
+    losses: &ottla_metadata::image::Losses,
     now: Now,
 ) -> (PartitionId, OffsetRecord) {
     let Commit { partition, offset, leader_epoch, metadata, standby } = commit;
@@ -224,6 +225,7 @@ pub(super) fn offset_record(
             committed_at_ms,
             standby,
             is_mirrored: false,
+            loss_epoch: losses.tail_epoch(partition).0,
         },
     )
 }

@@ -48,7 +48,9 @@ impl Groups {
         let mut pending = known.cloned().unwrap_or_default();
         pending.epoch = of.epoch;
         pending.coordinator_epoch = pending.coordinator_epoch.max(of.coordinator_epoch);
-        pending.offsets.extend(commits.into_iter().map(|commit| offset_record(group, commit, now)));
+        pending.offsets.extend(
+            commits.into_iter().map(|commit| offset_record(group, commit, &self.losses, now)),
+        );
         if pending.offsets.len() > MAX_PENDING {
             let message =
                 format!("a transaction can commit at most {MAX_PENDING} offsets per group");

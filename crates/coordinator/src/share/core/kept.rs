@@ -57,6 +57,8 @@ pub struct Head {
     pub gaps: RangeSet<Offset>,
     pub totals: Totals,
     pub letters: Letters,
+    /// The queue accounts for the partition's losses up to this leader epoch.
+    pub loss_epoch: ottla_proto::LeaderEpoch,
 }
 
 /// The counters of [`ListedShareGroup`](ottla_proto::v1::ListedShareGroup).

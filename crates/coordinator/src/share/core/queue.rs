@@ -25,7 +25,7 @@ use census::Census;
 use itertools::Itertools as _;
 use letters::Errors;
 use open::{Open, State};
-use ottla_proto::Offset;
+use ottla_proto::{LeaderEpoch, Offset};
 use rangemap::RangeSet;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,6 +64,8 @@ pub struct Queue {
     errors: Errors,
     letters: Letters,
     totals: Totals,
+    /// The queue accounts for the partition's losses up to this leader epoch.
+    pub loss_epoch: LeaderEpoch,
     /// Blocks that are another than was written.
     changed: BTreeSet<u64>,
     written: Option<Head>,
@@ -220,6 +222,20 @@ impl Queue {
         self.totals.lost += lost;
         self.census = Census::default();
         lost
+    }
+
+    /// Forgets everything about the offsets from `to` on, which new records reuse.
+    pub fn rewind(&mut self, to: Offset) {
+        let open = Vec::from_iter(self.open.range(to..Offset::MAX).map(|(offset, _)| offset));
+        open.into_iter().for_each(|offset| self.lost(offset));
+        let ids = Vec::from_iter(self.repeats.within(to..Offset::MAX).map(|(offset, ..)| offset));
+        for offset in ids.into_iter().chain(self.cancelled.split_off(&to)) {
+            self.repeats.release(offset);
+            self.changed.insert(block_of(offset));
+        }
+        self.letters.written.retain(|offset| *offset < to);
+        self.gaps = self.gaps_within(0..to).collect();
+        (self.end, self.census) = (self.end.min(to), Census::default());
     }
 
     /// A job's record is no longer in the log.

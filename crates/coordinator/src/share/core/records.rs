@@ -102,8 +102,9 @@ fn read_job(job: wire::OpenJob) -> Result<Kept, UnreadableRecord> {
     })
 }
 
-fn head(Head { end, gaps, totals, letters }: &Head) -> wire::ShareQueueValue {
+fn head(Head { end, gaps, totals, letters, loss_epoch }: &Head) -> wire::ShareQueueValue {
     wire::ShareQueueValue {
+        loss_epoch: loss_epoch.0,
         end: *end,
         gaps: gaps.iter().map(Into::into).collect(),
         dead_letters: totals.dead_letters,
@@ -141,7 +142,7 @@ fn read_head(value: &[u8]) -> Result<Head, UnreadableRecord> {
     let letters = Letters { pending, producer_id, producer_epoch, written };
     let gaps =
         value.gaps.iter().map(|gap| gap.start..gap.end).filter(|gap| !gap.is_empty()).collect();
-    Ok(Head { end, gaps, totals, letters })
+    Ok(Head { end, gaps, totals, letters, loss_epoch: ottla_proto::LeaderEpoch(value.loss_epoch) })
 }
 
 fn encode(value: Option<&impl prost::Message>) -> Option<Vec<u8>> {

@@ -50,7 +50,8 @@ impl ShareShard {
                 entry.subscribe(&topic.name, topic.id, topic.partitions);
             }
             if !entry.group.has(partition) {
-                let queue = Queue::begin(start, entry.group.options().of_queues(), now);
+                let mut queue = Queue::begin(start, entry.group.options().of_queues(), now);
+                queue.loss_epoch = image.losses.tail_epoch(partition);
                 entry.group.add(partition, queue);
             }
             let changes = entry.group.queue(partition).map(|queue| queue.reset(start));

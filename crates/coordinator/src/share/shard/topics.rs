@@ -9,6 +9,7 @@ use crate::share::notices::Notice;
 use crate::share::state::{Entry, Topic};
 use ottla_metadata::image::Image;
 use ottla_metadata::records::FeatureLevel;
+use ottla_proto::internal::v1::ShareBindingsValue;
 use ottla_proto::{Offset, PartitionId, TopicId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,6 +23,7 @@ impl ShareShard {
             let newest = self.metadata.image();
             self.remove_queues(batch, &id, |queue| !newest.retains(queue.topic));
             self.update_parked(batch, &id, &image);
+            self.rewind_queues(batch, &id, &image);
             if let Some(entry) = self.groups.get_mut(&id)
                 && entry.sync_subscriptions(batch, &id, &image, now)
             {
@@ -30,6 +32,48 @@ impl ShareShard {
             }
         }
         self.remove_empty_groups(batch);
+    }
+
+    /// Rewinds the queues whose partitions have lost their tails, because new records reuse the offsets.
+    fn rewind_queues(&mut self, batch: &mut WriteBatch, id: &GroupId, image: &Image) {
+        let Some(entry) = self.groups.get_mut(id) else { return };
+        let due = entry
+            .group
+            .queues()
+            .filter_map(|(of, queue)| Some((of, image.losses.reused_after(of, queue.loss_epoch)?)));
+        for (partition, to) in Vec::from_iter(due) {
+            tracing::warn!(group = %id, %partition, to, "rewinding a queue after a loss of records");
+            discard_reads(&mut self.reading, &(id.clone(), partition));
+            if let Some(bound) =
+                entry.bound(image, partition).filter(|it| it.topic == Some(partition.topic))
+            {
+                // Replaced filters must not apply to the new records.
+                let mut bindings = bound.bindings.clone();
+                let ends = bindings
+                    .earlier
+                    .iter_mut()
+                    .filter_map(|it| it.until.get_mut(partition.index as usize));
+                ends.for_each(|until| *until = to.min(*until));
+                let name = image.topics[&partition.topic].name.clone();
+                let value = ShareBindingsValue {
+                    topic_id: partition.topic.to_wire().into(),
+                    bindings: Some(bindings),
+                };
+                entry.set(
+                    batch,
+                    id,
+                    [ShareRecord::Bindings(name, Some(value.into()))],
+                    self.clock.now(),
+                );
+            }
+            if let Some(queue) = entry.group.queue(partition) {
+                queue.rewind(to);
+                queue.loss_epoch = image.losses.tail_epoch(partition);
+            }
+            entry.write_changes(batch, id, partition, image.feature_level);
+            self.held_bytes -= entry.evict(partition);
+            self.active.insert(id.clone());
+        }
     }
 
     /// Parks the queues of deleted topics, and resumes those of restored ones.
@@ -134,7 +178,9 @@ impl Entry<PendingFetch> {
         }
         let topic = image.topics.get(&id.topic).and_then(|topic| self.topics.get(&topic.name));
         let at = if topic.is_some_and(|topic| topic.subscription.predates(id)) { 0 } else { at };
-        self.group.add(id, Queue::begin(at, self.group.options().of_queues(), now));
+        let mut queue = Queue::begin(at, self.group.options().of_queues(), now);
+        queue.loss_epoch = image.losses.tail_epoch(id);
+        self.group.add(id, queue);
     }
 
     /// Subscribes to a topic. Returns false, and changes nothing, if the name is subscribed to.

@@ -21,9 +21,10 @@ impl Queue {
     /// Restores the stored state. Leases restart.
     #[must_use]
     pub fn new(remembered: Remembered, options: QueueOptions, now: Millis) -> Self {
-        let Head { end, gaps, totals, letters } = remembered.head.clone();
+        let Head { end, gaps, totals, letters, loss_epoch } = remembered.head.clone();
         let written = Some(remembered.head);
-        let mut queue = Self { options, end, gaps, totals, letters, written, ..Self::default() };
+        let mut queue =
+            Self { options, end, gaps, totals, letters, loss_epoch, written, ..Self::default() };
         remembered.blocks.into_values().for_each(|block| queue.load(block, now));
         queue.changed.clear();
         queue.letters.written.clone().into_iter().for_each(|offset| queue.done(offset));
@@ -172,7 +173,10 @@ impl Queue {
         let stored =
             stored.map(|gap| gap.start.max(unwritten)..gap.end).filter(|gap| !gap.is_empty());
         let gaps = self.gaps_within(0..end).chain(stored).collect();
-        let head = Head { end, gaps, totals: self.totals, letters };
+        // A successor must repeat a rewind whose blocks are not all stored.
+        let unfinished = self.written.as_ref().filter(|_| !self.changed.is_empty());
+        let loss_epoch = unfinished.map_or(self.loss_epoch, |head| head.loss_epoch);
+        let head = Head { end, gaps, totals: self.totals, letters, loss_epoch };
         if self.written.as_ref() != Some(&head) {
             self.written = Some(head.clone());
             changes.push(Change::Head(head));
@@ -197,12 +201,12 @@ impl Queue {
     /// Drops the state of all jobs, and continues at `start`. Returns the changes, which the caller
     /// writes atomically. There are none if the stored queue is already in that state.
     pub fn reset(&mut self, start: Offset) -> Vec<Change> {
-        let Self { options, totals, .. } = *self;
-        let head = Head { end: start, totals, ..Head::default() };
+        let Self { options, totals, loss_epoch, .. } = *self;
+        let head = Head { end: start, totals, loss_epoch, ..Head::default() };
         let written = Some(head.clone());
         let old = std::mem::replace(
             self,
-            Self { options, end: start, totals, written, ..Self::default() },
+            Self { options, end: start, totals, loss_epoch, written, ..Self::default() },
         );
         let moved = (old.written.as_ref() != Some(&head)).then_some(Change::Head(head));
         old.forget().into_iter().chain(moved).collect()

@@ -1,0 +1,163 @@
+//! What a repair may take from another copy, and when it may do without records.
+
+use ottla_proto::Offset;
+use std::ops::Range;
+
+/// How far a log is compacted, and how far it has purged tombstones and markers.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Compaction {
+    pub(crate) compacted_to: Offset,
+    pub(crate) purge_horizon: Offset,
+}
+
+/// Whether a log can take some batches from a source without reviving deleted or aborted records.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Fit {
+    Safe,
+    /// The batches may have records whose tombstones the log has purged.
+    SourceIsStale,
+    /// The batches may lack tombstones for earlier records of the log, which must be replaced too.
+    LogIsStale,
+}
+
+/// `is_replacing` means that all earlier records of the log come from such a source.
+pub(crate) fn fit(
+    offsets: &Range<Offset>,
+    own: Compaction,
+    source: Compaction,
+    is_replacing: bool,
+) -> Fit {
+    let purged_to = source.purge_horizon.min(offsets.end);
+    if own.purge_horizon > offsets.start.max(source.compacted_to) {
+        Fit::SourceIsStale
+    } else if purged_to > offsets.start.max(own.compacted_to) && !is_replacing {
+        Fit::LogIsStale
+    } else {
+        Fit::Safe
+    }
+}
+
+/// The response of a replica that could not supply the batches.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Response {
+    /// Both replicas are in the ISR, and the segment is committed.
+    pub(crate) is_in_sync: bool,
+    pub(crate) log_start: Offset,
+    pub(crate) next_offset: Option<Offset>,
+}
+
+/// What is known after no source has supplied the first of the `missing` offsets.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Evidence {
+    /// Up to the end of the segment.
+    pub(crate) missing: Range<Offset>,
+    /// The next offset that the log itself has.
+    pub(crate) next_local: Offset,
+    pub(crate) responses: Vec<Response>,
+    /// A replica that may be complete has not responded.
+    pub(crate) has_silent_witness: bool,
+    pub(crate) uploaded_to: Offset,
+    /// The bucket returned the batches, but the log has no leader epochs to check them against.
+    pub(crate) is_in_bucket: bool,
+    /// The segment is readable, but may be from before a compaction.
+    pub(crate) is_outdated: bool,
+    /// The offsets whose loss an operator has accepted.
+    pub(crate) accepted: Vec<Range<Offset>>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Action {
+    Wait,
+    /// The replica missed a deletion or an eviction.
+    DeleteBefore(Offset),
+    KeepOutdated,
+    /// Replace the offsets below this one by a placeholder.
+    GiveUp(Offset),
+    /// Only an operator may give up the offsets below this one.
+    Report(Offset),
+}
+
+pub(crate) fn without_copy(evidence: &Evidence) -> Action {
+    let Evidence { missing, responses, .. } = evidence;
+    let starts =
+        responses.iter().filter(|it| it.is_in_sync).map(|it| it.log_start.min(missing.end));
+    let is_evictable = evidence.is_in_bucket && evidence.uploaded_to >= missing.end;
+    let deleted = starts.chain(is_evictable.then_some(missing.end)).max();
+    let deleted = deleted.filter(|below| *below > missing.start);
+    if deleted.is_some() || evidence.is_outdated {
+        let action = deleted.map_or(Action::KeepOutdated, Action::DeleteBefore);
+        return if evidence.has_silent_witness { Action::Wait } else { action };
+    }
+    let elsewhere = responses.iter().filter_map(|it| it.next_offset);
+    let later = elsewhere.chain([evidence.next_local]).filter(|at| *at > missing.start);
+    let end = later.fold(missing.end, Offset::min);
+    match evidence.accepted.iter().find(|it| it.contains(&missing.start)) {
+        Some(accepted) => Action::GiveUp(end.min(accepted.end)),
+        None => Action::Report(end),
+    }
+}
+
+/// Whether a log may start at `offered`, to use another replica's producer state for that offset.
+pub(crate) fn may_start_at(
+    offered: Offset,
+    start: Offset,
+    uploaded_to: Offset,
+    committed: Offset,
+) -> bool {
+    offered == start || offered <= uploaded_to.min(committed)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Action::*;
+    use super::*;
+
+    fn decide(change: impl FnOnce(&mut Evidence)) -> Action {
+        let mut evidence = Evidence { missing: 10..20, next_local: 15, ..Default::default() };
+        change(&mut evidence);
+        without_copy(&evidence)
+    }
+
+    #[test]
+    fn records_are_deleted_only_on_evidence() {
+        let starts =
+            |log_start, is_in_sync| vec![Response { is_in_sync, log_start, next_offset: None }];
+        assert_eq!(decide(|_| {}), Report(15));
+        assert_eq!(decide(|it| it.responses = starts(12, true)), DeleteBefore(12));
+        assert_eq!(decide(|it| it.responses = starts(30, true)), DeleteBefore(20));
+        assert_eq!(decide(|it| it.responses = starts(10, true)), Report(15));
+        assert_eq!(decide(|it| it.responses = starts(12, false)), Report(15));
+        assert_eq!(
+            decide(|it| (it.responses, it.has_silent_witness) = (starts(12, true), true)),
+            Wait
+        );
+        assert_eq!(decide(|it| (it.uploaded_to, it.is_in_bucket) = (20, true)), DeleteBefore(20));
+        assert_eq!(decide(|it| (it.uploaded_to, it.is_in_bucket) = (19, true)), Report(15));
+        assert_eq!(decide(|it| it.uploaded_to = 20), Report(15));
+        assert_eq!(decide(|it| it.is_outdated = true), KeepOutdated);
+        assert_eq!(decide(|it| (it.is_outdated, it.has_silent_witness) = (true, true)), Wait);
+        assert!(may_start_at(5, 5, 0, 0) && may_start_at(8, 5, 8, 8));
+        assert!(!may_start_at(8, 5, 7, 8) && !may_start_at(8, 5, 8, 7));
+    }
+
+    #[test]
+    fn only_accepted_offsets_without_any_copy_are_given_up() {
+        assert_eq!(decide(|it| it.accepted = vec![0..10, 11..20]), Report(15));
+        assert_eq!(decide(|it| it.accepted.push(10..12)), GiveUp(12));
+        assert_eq!(decide(|it| it.accepted.push(0..20)), GiveUp(15));
+        let partial = Response { next_offset: Some(11), ..Default::default() };
+        assert_eq!(decide(|it| it.responses.push(partial)), Report(11));
+    }
+
+    #[test]
+    fn batches_do_not_cross_a_purge() {
+        let at = |compacted_to, purge_horizon| Compaction { compacted_to, purge_horizon };
+        assert_eq!(fit(&(10..20), at(50, 40), at(40, 0), false), Fit::Safe);
+        assert_eq!(fit(&(10..20), at(50, 40), at(39, 0), false), Fit::SourceIsStale);
+        assert_eq!(fit(&(10..20), at(50, 10), at(0, 0), false), Fit::Safe);
+        assert_eq!(fit(&(10..20), at(20, 0), at(50, 40), false), Fit::Safe);
+        assert_eq!(fit(&(10..20), at(19, 0), at(50, 40), false), Fit::LogIsStale);
+        assert_eq!(fit(&(10..20), at(0, 0), at(50, 40), true), Fit::Safe);
+        assert_eq!(fit(&(10..20), at(0, 0), at(50, 10), false), Fit::Safe);
+    }
+}
