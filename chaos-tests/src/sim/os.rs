@@ -35,6 +35,8 @@ struct Simulated {
     now: Duration,
     /// Time that has passed without being simulated.
     skipped: Duration,
+    /// Time that only the wall clocks have counted.
+    suspended: Duration,
     /// How far the wall clock of each host is ahead. Hosts are known by when they were added
     /// to the simulation.
     skews_ms: [(Duration, i64); HOSTS],
@@ -67,6 +69,7 @@ pub(super) fn simulate(seed: u64) {
         random: seed,
         now: Duration::ZERO,
         skipped: Duration::ZERO,
+        suspended: Duration::ZERO,
         skews_ms: [(Duration::MAX, 0); HOSTS],
         uptime: Uptime::Goes,
     }));
@@ -98,6 +101,11 @@ pub(super) fn go_on_uptime() {
 /// Sets this thread's clocks to `now` since the beginning.
 pub(super) fn set_now(now: Duration) {
     update(|simulated| simulated.now = now);
+}
+
+/// Advances the wall clocks, as if all machines had been suspended.
+pub(super) fn suspend(duration: Duration) {
+    update(|simulated| simulated.suspended += duration);
 }
 
 /// Advances all clocks of the operating system.
@@ -215,7 +223,7 @@ impl Simulated {
             libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE => {
                 let ahead_ms = self.ahead_ms();
                 let skew = Duration::from_millis(ahead_ms.unsigned_abs());
-                let right = EPOCH + self.now;
+                let right = EPOCH + self.now + self.suspended;
                 Some(if ahead_ms < 0 { right - skew } else { right + skew })
             }
             libc::CLOCK_MONOTONIC | libc::CLOCK_MONOTONIC_COARSE => Some(UPTIME + self.uptime()),

@@ -44,6 +44,7 @@ mod late_requests;
 mod leader_kills;
 mod limits;
 mod log_files;
+mod losses;
 mod many_members;
 mod members;
 mod min_isr;

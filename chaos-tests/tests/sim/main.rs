@@ -75,8 +75,14 @@ fn tiered_topics_lose_nothing_with_a_faulty_store() {
 }
 
 #[test]
+fn every_replica_equals_the_model_after_a_year() {
+    let (good, said) = sim(&["--year", "--seeds=1..3", "--windows=2", "--jobs=2"]);
+    assert!(good && said.contains("2 good, 0 bad"), "{said}");
+}
+
+#[test]
 fn clusters_at_older_feature_levels_are_upgraded_between_faults() {
-    for level in ["4", "5"] {
+    for level in ["4", "5", "6"] {
         let (good, said) =
             sim(&["--level", level, "--seed", level, "--nodes", "3", "--windows", "2"]);
         assert!(good, "{said}");

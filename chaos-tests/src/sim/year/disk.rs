@@ -40,11 +40,7 @@ impl DiskCopy {
             for batch in batch_headers(&batches) {
                 let (header, range) = batch?;
                 next = header.next_offset();
-                let is_aborted = aborted.iter().any(|it| {
-                    it.producer_id == header.producer_id
-                        && (it.first_offset..it.last_offset).contains(&header.base_offset)
-                });
-                if !header.is_control() && !is_aborted {
+                if !header.is_control() && !aborted.iter().any(|it| it.covers(&header)) {
                     records.extend(
                         decode_records(&batches.slice(range)).collect::<Result<Vec<_>, _>>()?,
                     );

@@ -2,14 +2,17 @@
 
 use super::Year;
 use super::checkpoint::common_image;
-use super::workload::{COMPACTED, INDEXED, PLAIN, TIERED, VOLATILE};
+use super::workload::{COMPACTED, INDEXED, PLAIN, TIERED, VOLATILE, send, transactional, unique};
 use crate::damage::read_all;
 use crate::liveness::{Degradation, LinkFault};
 use crate::sim::application::retry;
 use crate::sim::cluster::name;
 use crate::sim::load::created_with;
-use crate::sim::{network, trace};
+use crate::sim::{network, os, trace};
 use anyhow::{Context as _, ensure};
+use ottla_client::{ProducerRecord, v1};
+use ottla_proto::Offset;
+use std::ops::Range;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -20,6 +23,9 @@ const ELECTION_TIME: Duration = Duration::from_secs(7);
 
 /// The time in which the cluster must have excluded a half-connected node.
 const DETECTION_TIME: Duration = Duration::from_secs(15);
+
+/// Damage before this byte of a batch can leave its records usable.
+const CRC_POSITION: usize = 17;
 
 impl Year {
     /// A node returns from a snapshot that is weeks old, while the others keep running.
@@ -34,6 +40,53 @@ impl Year {
         self.machines.restore(node, snapshot).await?;
         self.machines.start(&[node]).await;
         self.rebalance(node).await
+    }
+
+    /// Nodes lag while a bare majority commits. After a power loss, one of that majority is restored from
+    /// a snapshot as the manual describes, and boots with the lagging ones, minutes before the rest.
+    pub(super) async fn restore_during_outage(&mut self) -> anyhow::Result<()> {
+        let (all, voters) = (self.machines.shuffled(), self.machines.voters);
+        let nodes = Vec::from_iter(all.iter().copied().filter(|node| *node <= voters));
+        let (early, late) = nodes.split_at(nodes.len().div_ceil(2));
+        let (restored, lagging) = (early[0], &early[1..]);
+        self.assign(INDEXED, vec![restored, lagging[0], late[0]]).await?;
+        self.until_healthy().await?;
+        let disk = &self.disks(vec![restored]).await?[&restored].0;
+        self.machines.kill(lagging).await;
+        self.workload.write(&[INDEXED]).await?;
+        self.machines.cut_power(&all).await;
+        ottla_metadata::recovery::mark_restored(disk)?;
+        self.machines.restore(restored, read_all(disk.shared.vfs(), &disk.data_dir)?).await?;
+        self.machines.start(early).await;
+        for _ in 0..2 {
+            sleep(Duration::from_secs(2)).await;
+            self.machines.skip(Duration::from_mins(2)).await;
+        }
+        self.machines.start(&all).await;
+        self.until_healthy().await?;
+        self.allow_loss(VOLATILE, 0..Offset::MAX).await
+    }
+
+    /// The only copy of a batch is damaged during a crash. That must cost no other, and needs consent.
+    pub(super) async fn destroy_batch(&mut self) -> anyhow::Result<()> {
+        let nodes = self.machines.shuffled();
+        self.set(PLAIN, "min.insync.replicas", "1").await?;
+        self.assign(PLAIN, nodes[..1].to_vec()).await?;
+        self.workload.write_and_consume(&[PLAIN]).await?;
+        self.until_healthy().await?;
+        let records = &self.workload.topics[PLAIN].records;
+        let record = records[records.len() - rand::random_range(1..=3)].clone();
+        self.machines.kill(&nodes[..1]).await;
+        self.damage_batch(nodes[0], record.value.as_deref().unwrap_or_default(), CRC_POSITION)
+            .await?;
+        self.machines.start(&nodes[..1]).await;
+        self.expect_condition("INTEGRITY", PLAIN).await?;
+        self.machines.skip(Duration::from_hours(1)).await;
+        let loss = self.accept_loss(PLAIN).await?;
+        ensure!(loss.start_offset == record.offset, "{loss:?} instead of {record:?}");
+        self.allow_loss(PLAIN, record.offset..record.offset + 1).await?;
+        self.assign(PLAIN, nodes[..3].to_vec()).await?;
+        self.set(PLAIN, "min.insync.replicas", "2").await
     }
 
     /// All nodes lose power, and one boots minutes after the others. No operator helps.
@@ -57,7 +110,7 @@ impl Year {
         self.assign(PLAIN, nodes[..3].to_vec()).await?;
         self.set(PLAIN, "min.insync.replicas", "2").await?;
         self.until_healthy().await?;
-        self.allow_loss(VOLATILE).await
+        self.allow_loss(VOLATILE, 0..Offset::MAX).await
     }
 
     /// After a crash, each replica of a topic has a flipped bit in another batch.
@@ -71,14 +124,14 @@ impl Year {
         let values =
             self.workload.topics[topic].records.iter().rev().filter_map(|it| it.value.as_ref());
         for (node, value) in replicas.into_iter().zip(values) {
-            self.damage_batch(node, value).await?;
+            self.damage_batch(node, value, 0).await?;
         }
         self.machines.start(&nodes).await;
         Ok(())
     }
 
-    /// Flips any bit of the batch with this value, which is then in no journal.
-    async fn damage_batch(&self, node: u64, value: &[u8]) -> anyhow::Result<()> {
+    /// Flips a bit at or after byte `from` of the batch with this value, which is then in no journal.
+    async fn damage_batch(&self, node: u64, value: &[u8], from: usize) -> anyhow::Result<()> {
         let disk = &self.disks(vec![node]).await?[&node].0;
         let mut files = read_all(disk.shared.vfs(), &disk.data_dir)?;
         let in_service =
@@ -91,7 +144,7 @@ impl Year {
                 .find(|(_, range)| bytes[range.clone()].windows(value.len()).any(|it| it == value));
             drop(batches);
             if let Some((header, range)) = found {
-                let at = rand::random_range(0..range.len());
+                let at = rand::random_range(from..range.len());
                 trace::told(&format!(
                     "year: damaging byte {at} of offset {} in {}",
                     header.base_offset,
@@ -116,27 +169,81 @@ impl Year {
         self.machines.kill(leader).await;
         self.machines.start(follower).await;
         self.expect_condition("NO_LEADER", PLAIN).await?;
-        retry("accepting the loss", async || {
-            Ok(self.admin.elect_leader(PLAIN, 0, ottla_client::Election::Unclean).await?)
-        })
-        .await?;
-        self.allow_loss(PLAIN).await?;
+        self.machines.skip(Duration::from_hours(1)).await;
+        let loss = self.accept_loss(PLAIN).await?;
+        self.allow_loss(PLAIN, loss.start_offset..Offset::MAX).await?;
         self.machines.start(leader).await;
         self.assign(PLAIN, nodes[..3].to_vec()).await?;
         self.set(PLAIN, "min.insync.replicas", "2").await
     }
 
     /// Removes lost records from the model. Health must report them, and later ones must be delivered.
-    async fn allow_loss(&mut self, topic: &str) -> anyhow::Result<()> {
+    async fn allow_loss(&mut self, topic: &str, offsets: Range<Offset>) -> anyhow::Result<()> {
         let (start, found) = self.read(topic).await?;
         let records = &mut self.workload.model(topic).records;
-        let lost = records.extract_if(.., |it| it.offset >= start && !found.contains(it)).count();
+        let lost = records
+            .extract_if(.., |it| {
+                it.offset >= start && offsets.contains(&it.offset) && !found.contains(it)
+            })
+            .count();
         trace::told(&format!("year: {topic} has lost {lost} records"));
         self.workload.write_and_consume(&[topic]).await?;
         if lost > 0 {
             self.expect_condition("DATA_LOST", topic).await?;
         }
         Ok(())
+    }
+
+    /// All machines sleep for hours. The first write afterwards must not fail.
+    pub(super) async fn suspend_all(&mut self) -> anyhow::Result<()> {
+        self.until_healthy().await?;
+        let producer = self.workload.client.producer();
+        for hours in [0, rand::random_range(2..12)] {
+            os::suspend(Duration::from_hours(hours));
+            let record = send(&producer, COMPACTED, unique(), Some(unique())).await?;
+            self.workload.model(COMPACTED).records.push(record);
+        }
+        Ok(())
+    }
+
+    /// One partition of a restored topic has no leader for its stored marker. The other must work.
+    pub(super) async fn restore_without_leader(&mut self) -> anyhow::Result<()> {
+        let (client, name) = (&self.workload.client, format!("restored-{}", self.day));
+        created_with(client, &name, 2, 1).await?;
+        self.until_healthy().await?;
+        let absent = self.partition(&name).await?.replicas;
+        let producer = transactional(client, &name);
+        let write = |partition| {
+            let record = ProducerRecord {
+                partition: Some(partition),
+                value: Some(unique()),
+                ..Default::default()
+            };
+            Box::pin(producer.send_and_wait(&name, record))
+        };
+        let mut transaction = producer.begin().await?;
+        tokio::try_join!(write(0), write(1))?;
+        self.admin.delete_topic(&name).await?;
+        transaction.abort().await?;
+        // The coordinator has stored the markers once it initializes the next producer.
+        let next = transactional(client, &name);
+        let mut transaction = next.begin().await?;
+
+        self.machines.kill(&absent).await;
+        let request = v1::RestoreTopicRequest { name: name.clone(), ..Default::default() };
+        retry("restoring a topic", async || {
+            drop(self.admin.restore_topic(request.clone()).await);
+            Ok(self.admin.describe_topic(&name).await?)
+        })
+        .await?;
+        let record =
+            ProducerRecord { partition: Some(1), value: Some(unique()), ..Default::default() };
+        Box::pin(next.send_and_wait(&name, record)).await?;
+        transaction.commit().await?;
+        self.expect_condition("NO_LEADER", &name).await?;
+        self.machines.start(&absent).await;
+        self.until_healthy().await?;
+        Ok(self.admin.delete_topic(&name).await.map(drop)?)
     }
 
     /// Whatever works while a node is off must also work while it is half-connected.

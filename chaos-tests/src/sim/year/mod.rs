@@ -80,7 +80,11 @@ impl Year {
             lose_power,
             flip_bits,
             lose_last_replica,
-            half_connect
+            restore_during_outage,
+            destroy_batch,
+            half_connect,
+            suspend_all,
+            restore_without_leader
         ];
         episodes.shuffle(&mut rand::rng());
         self.rounds(3).await?;

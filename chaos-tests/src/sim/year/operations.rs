@@ -3,7 +3,7 @@
 use super::Year;
 use super::workload::{COMPACTED, INDEXED, PLAIN, TIERED, TOPICS};
 use crate::sim::application::retry;
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use ottla_client::{Election, TopicChange, v1};
 use ottla_proto::COORDINATOR_TOPICS;
 use std::time::Duration;
@@ -95,6 +95,19 @@ impl Year {
                 Ok(())
             }))
             .await
+    }
+
+    /// Gives up what the topic waits for, which must be all that the cluster waits for.
+    pub(super) async fn accept_loss(&self, topic: &str) -> anyhow::Result<v1::PartitionLoss> {
+        retry("accepting a loss", async || {
+            let pending = self.admin.accept_loss(Vec::new()).await?.pending;
+            ensure!(
+                pending.len() == 1 && pending[0].topic == topic,
+                "the cluster waits for {pending:?}"
+            );
+            self.admin.accept_loss(pending).await?.accepted.pop().context("the loss has changed")
+        })
+        .await
     }
 
     async fn drain(&self, node: u64) -> anyhow::Result<()> {

@@ -50,18 +50,18 @@ pub(super) struct Workload {
 /// A transaction that has written its records.
 pub(super) struct OpenTransaction(Transaction, Vec<Record>);
 
-fn unique() -> Bytes {
+pub(super) fn unique() -> Bytes {
     format!("{:016x}", rand::random::<u64>()).into()
 }
 
-fn transactional(client: &Client, id: &str) -> Producer {
+pub(super) fn transactional(client: &Client, id: &str) -> Producer {
     Producer::new(
         client,
         ProducerOptions { transactional_id: Some(id.to_owned()), ..Default::default() },
     )
 }
 
-async fn send(
+pub(super) async fn send(
     producer: &Producer,
     topic: &str,
     key: Bytes,
@@ -126,7 +126,11 @@ impl Workload {
                 .collect();
             client
                 .admin()
-                .create_topic(NewTopic { replication_factor: 3, configs, ..NewTopic::new(topic, 1) })
+                .create_topic(NewTopic {
+                    replication_factor: 3,
+                    configs,
+                    ..NewTopic::new(topic, 1)
+                })
                 .await?;
             topics.insert(topic, TopicModel { retention_days, ..Default::default() });
         }

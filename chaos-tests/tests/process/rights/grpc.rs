@@ -172,6 +172,7 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
         ("ottla.v1.TopicService/CancelReassignments", nothing(), cluster(O::Alter)),
         ("ottla.v1.TopicService/ListReassignments", nothing(), cluster(O::Describe)),
         ("ottla.v1.TopicService/ElectLeader", nothing(), cluster(O::Alter)),
+        ("ottla.v1.TopicService/AcceptLoss", nothing(), cluster(O::Alter)),
         (
             "ottla.v1.TopicService/PurgeTopic",
             body(v1::PurgeTopicRequest {
