@@ -17,6 +17,7 @@ from .states import KINDS, Lease, User
 # Each release's commit and feature level.
 RELEASES = {"6479a63a": 6, "ebea149": 5, "8fab3b9": 4}
 JOURNAL_LEVEL = TIERING_LEVEL = 5
+RESTORE_LEVEL = 6
 TIMEOUT = 1800
 
 
@@ -108,7 +109,7 @@ def test_upgrade_and_rollback(release, level, tmp_path, stack):
     check_states()
     roll(cluster, load, new, victim=3, options=tiering)
     assert feature_level(cluster) == level
-    assert is_deletion_permanent(cluster)
+    assert is_deletion_permanent(cluster) == (level < RESTORE_LEVEL)
 
     cluster.cli("cluster", "features", "--upgrade")
     assert feature_level(cluster) > level

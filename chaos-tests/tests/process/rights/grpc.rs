@@ -173,6 +173,7 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
         ("ottla.v1.TopicService/ListReassignments", nothing(), cluster(O::Describe)),
         ("ottla.v1.TopicService/ElectLeader", nothing(), cluster(O::Alter)),
         ("ottla.v1.TopicService/AcceptLoss", nothing(), cluster(O::Alter)),
+        ("ottla.v1.TopicService/AcceptLoss", nothing(), cluster(O::Alter)),
         (
             "ottla.v1.TopicService/PurgeTopic",
             body(v1::PurgeTopicRequest {
@@ -363,6 +364,7 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
         ("ottla.internal.v1.ControllerService/Ping", nothing(), ToBeNode),
         ("ottla.internal.v1.ControllerService/AlterPartition", nothing(), ToBeNode),
         ("ottla.internal.v1.ControllerService/ReportOffline", nothing(), ToBeNode),
+        ("ottla.internal.v1.ControllerService/ReportLogs", nothing(), ToBeNode),
         ("ottla.internal.v1.ControllerService/ReportLogs", nothing(), ToBeNode),
         ("ottla.internal.v1.ReplicationService/ReadReplica", nothing(), ToBeNode),
         ("ottla.internal.v1.ControllerService/AllocateProducerIds", nothing(), ToBeNode),

@@ -372,3 +372,37 @@ class TopicOption(_message.Message):
     takes: str
     no_effect: bool
     def __init__(self, name: _Optional[str] = ..., value: _Optional[str] = ..., source: _Optional[_Union[TopicOption.Source, str]] = ..., about: _Optional[str] = ..., takes: _Optional[str] = ..., no_effect: bool = ...) -> None: ...
+
+class AcceptLossRequest(_message.Message):
+    __slots__ = ("accept",)
+    ACCEPT_FIELD_NUMBER: _ClassVar[int]
+    accept: _containers.RepeatedCompositeFieldContainer[PartitionLoss]
+    def __init__(self, accept: _Optional[_Iterable[_Union[PartitionLoss, _Mapping]]] = ...) -> None: ...
+
+class AcceptLossResponse(_message.Message):
+    __slots__ = ("header", "accepted", "pending")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    ACCEPTED_FIELD_NUMBER: _ClassVar[int]
+    PENDING_FIELD_NUMBER: _ClassVar[int]
+    header: _types_pb2.ResponseHeader
+    accepted: _containers.RepeatedCompositeFieldContainer[PartitionLoss]
+    pending: _containers.RepeatedCompositeFieldContainer[PartitionLoss]
+    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., accepted: _Optional[_Iterable[_Union[PartitionLoss, _Mapping]]] = ..., pending: _Optional[_Iterable[_Union[PartitionLoss, _Mapping]]] = ...) -> None: ...
+
+class PartitionLoss(_message.Message):
+    __slots__ = ("topic", "partition", "leader_epoch", "start_offset", "end_offset", "is_tail", "absent_nodes")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    LEADER_EPOCH_FIELD_NUMBER: _ClassVar[int]
+    START_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    END_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    IS_TAIL_FIELD_NUMBER: _ClassVar[int]
+    ABSENT_NODES_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partition: int
+    leader_epoch: int
+    start_offset: int
+    end_offset: int
+    is_tail: bool
+    absent_nodes: _containers.RepeatedScalarFieldContainer[int]
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., start_offset: _Optional[int] = ..., end_offset: _Optional[int] = ..., is_tail: bool = ..., absent_nodes: _Optional[_Iterable[int]] = ...) -> None: ...
