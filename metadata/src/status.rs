@@ -57,7 +57,7 @@ impl fmt::Display for Abstention {
         if let Self::AwaitingVoters { damaged: true, .. } | Self::CatchingUp { damaged: true } =
             self
         {
-            f.write_str("its metadata was damaged, and ")?;
+            f.write_str("its metadata was damaged or restored, and ")?;
         }
         match self {
             Self::Starting => f.write_str("it is starting"),

@@ -91,7 +91,7 @@ conditions! {
     DISK_LOW: Warning, OttlaDiskFillsUp, "lower the retention, move partitions or enlarge the disk";
     INTEGRITY: Error, OttlaIntegrityProblem,
         "start all replicas so that they can repair it, or correct the clock; without another copy, see docs/damage.md";
-    DATA_LOST: Warning, OttlaDataLost, "write the records again from their source, if there is one; this warning ends after 30 days";
+    DATA_LOST: Warning, OttlaDataLost, "`ottla cluster accept-loss` lists all; write the records again if you can. This warning ends after 30 days";
     MIRROR_FAILING: Warning, OttlaMirrorFailing, "run `ottla mirror describe`";
     BUCKET_FAILING: Warning, OttlaUploadsFailing, "run `ottla bucket status`";
     MISCONFIGURED: Warning, OttlaMisconfigured, "correct the certificate or option that the message names";

@@ -4,6 +4,7 @@ mod availability;
 mod holes;
 mod old_replicas;
 mod snapshots;
+mod transactions;
 
 use crate::plain;
 use crate::queues::client;
@@ -76,8 +77,8 @@ async fn assign(cluster: &Cluster, replicas: &[u64]) -> anyhow::Result<()> {
 }
 
 /// The directory of the topic's first partition on each node.
-async fn log_dirs(cluster: &Cluster) -> anyhow::Result<Vec<PathBuf>> {
-    let topic = TopicId::from_wire(&cluster.describe(TOPIC).await?.topic_id).context("an id")?;
+async fn log_dirs(cluster: &Cluster, name: &str) -> anyhow::Result<Vec<PathBuf>> {
+    let topic = TopicId::from_wire(&cluster.describe(name).await?.topic_id).context("an id")?;
     Ok(cluster
         .nodes()
         .iter()

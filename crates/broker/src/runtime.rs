@@ -145,7 +145,10 @@ impl BrokerRuntime {
         let broker = Arc::clone(&self.broker);
         tasks.spawn(async move { crate::admin::deleted::run(&broker).await });
         let broker = Arc::clone(&self.broker);
-        tasks.spawn(async move { crate::transaction::interrupted::run(&broker).await });
+        tasks.spawn(async move {
+            use crate::transaction::{interrupted, orphans};
+            tokio::join!(interrupted::run(&broker), orphans::run(&broker));
+        });
         let broker = Arc::clone(&self.broker);
         tasks.spawn(async move { crate::log::keys::placement::run(&broker).await });
         if let Some(tier) = self.broker.tier.clone() {

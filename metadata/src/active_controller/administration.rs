@@ -284,8 +284,8 @@ fn answer(context: &Context, submitted: Submitted) -> Result<Answer, ApiError> {
             let topic_id = topic_id.to_wire().into();
             Answer::DeleteTopic(v1::DeleteTopicResponse { header, topic_id })
         }
-        Reply::Losses { accepted, pending } => {
-            Answer::AcceptLoss(v1::AcceptLossResponse { header, accepted, pending })
+        Reply::Losses { accepted, pending, earlier } => {
+            Answer::AcceptLoss(v1::AcceptLossResponse { header, accepted, pending, earlier })
         }
         Reply::TopicPurged => Answer::PurgeTopic(v1::PurgeTopicResponse { header }),
         Reply::TopicRestored(planned) => {

@@ -438,6 +438,7 @@ pub enum Reply {
     Losses {
         accepted: Vec<ottla_proto::v1::PartitionLoss>,
         pending: Vec<ottla_proto::v1::PartitionLoss>,
+        earlier: Vec<ottla_proto::v1::PartitionLoss>,
     },
     TopicDeleted {
         /// Id of the deleted topic.

@@ -26,7 +26,7 @@ pub(super) struct LogReports {
     /// At most one report for each replica of a leaderless partition.
     leaderless: BTreeMap<(PartitionId, NodeId), (BrokerEpoch, LogSummary)>,
     /// The reports of leaders with holes, and when they arrived.
-    pub(super) damaged: BTreeMap<PartitionId, (u64, LogSummary)>,
+    damaged: BTreeMap<PartitionId, (u64, LogSummary)>,
 }
 
 /// The result of a comparison.
@@ -126,6 +126,18 @@ impl LogReports {
             }
         }
         Ok(Reply::Done)
+    }
+
+    /// The report of the leader if it has holes, or of the replica that a forced election would choose.
+    pub(super) fn leading_log(
+        &self,
+        id: PartitionId,
+        forced: Option<&Election>,
+    ) -> Option<&LogSummary> {
+        match forced {
+            Some(election) => self.leaderless.get(&(id, election.winner.node)).map(|(_, log)| log),
+            None => self.damaged.get(&id).map(|(_, log)| log),
+        }
     }
 
     /// The best log among the replicas that can lead, whatever it lacks.

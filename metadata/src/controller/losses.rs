@@ -1,8 +1,8 @@
 //! Shows an operator which records partitions wait for, and gives up those that the operator confirms.
 
-use super::Reply;
 use super::draft::Draft;
 use super::log_reports::LogReports;
+use super::{LogSummary, Reply};
 use crate::image::Image;
 use crate::records::{AcceptedLoss, FeatureLevel, LossKind};
 use ottla_proto::v1::PartitionLoss;
@@ -20,12 +20,13 @@ pub(super) fn accept(
     let (image, confirmed) = (draft.image().clone(), HashSet::<_>::from_iter(confirmed));
     image.require_level(FeatureLevel::LOSS_TRACKING)?;
     let (mut accepted, mut pending) = (Vec::new(), Vec::new());
-    let tails = image.partitions.keys().filter_map(|&id| {
-        let election = logs.forced(&image, id)?;
-        Some((id, election.loss?, Some(election)))
+    let losses = image.partitions.keys().flat_map(|&id| {
+        let election = logs.forced(&image, id);
+        let holes = logs.leading_log(id, election.as_ref()).map(|log| holes(&image, id, log));
+        let tail = election.and_then(|it| Some((id, it.loss?, Some(it))));
+        holes.into_iter().flatten().map(move |loss| (id, loss, None)).chain(tail)
     });
-    let holes = holes(&image, logs).map(|(id, loss)| (id, loss, None));
-    for (id, loss, election) in tails.chain(holes).take(MAX_LISTED) {
+    for (id, loss, election) in losses.take(MAX_LISTED) {
         let described = describe(&image, id, &loss);
         if !confirmed.contains(&described) {
             pending.push(described);
@@ -37,29 +38,22 @@ pub(super) fn accept(
         }
         accepted.push(described);
     }
-    Ok(Reply::Losses { accepted, pending })
+    let all = image.losses.0.iter().filter(|(id, _)| image.partitions.contains_key(*id));
+    let earlier = all.flat_map(|(id, losses)| {
+        losses
+            .iter()
+            .map(|loss| PartitionLoss { absent_nodes: Vec::new(), ..describe(&image, *id, loss) })
+    });
+    Ok(Reply::Losses { accepted, pending, earlier: earlier.take(MAX_LISTED).collect() })
 }
 
-/// The holes that current leaders have reported, unless they are accepted already.
-fn holes(image: &Image, logs: &LogReports) -> impl Iterator<Item = (PartitionId, AcceptedLoss)> {
-    logs.damaged.iter().flat_map(move |(&id, (_, log))| {
-        let (epoch, at_ms) = (log.leader_epoch, log.time_ms);
-        let is_current = image.partitions.get(&id).is_some_and(|it| it.leader_epoch == epoch);
-        let known = image.losses.holes(id, epoch);
-        let new = log.holes.iter().filter(move |hole| is_current && !known.contains(hole));
-        new.map(move |hole| {
-            (
-                id,
-                AcceptedLoss {
-                    kind: LossKind::Hole,
-                    epoch,
-                    start: hole.start,
-                    end: hole.end,
-                    at_ms,
-                },
-            )
-        })
-    })
+/// The holes of a current report, unless they are accepted already.
+fn holes(image: &Image, id: PartitionId, log: &LogSummary) -> Vec<AcceptedLoss> {
+    let (kind, epoch, at_ms) = (LossKind::Hole, log.leader_epoch, log.time_ms);
+    let (is_current, known) =
+        (image.partitions[&id].leader_epoch == epoch, image.losses.holes(id, epoch));
+    let new = log.holes.iter().filter(|hole| is_current && !known.contains(hole));
+    new.map(|hole| AcceptedLoss { kind, epoch, start: hole.start, end: hole.end, at_ms }).collect()
 }
 
 fn describe(image: &Image, id: PartitionId, loss: &AcceptedLoss) -> PartitionLoss {

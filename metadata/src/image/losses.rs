@@ -35,6 +35,19 @@ impl Losses {
         self.of(id, LossKind::Tail).filter(|loss| loss.epoch > epoch).map(|loss| loss.start).min()
     }
 
+    /// The highest offset of the current log at which records are missing.
+    #[must_use]
+    pub fn last_start(&self, id: PartitionId) -> Option<Offset> {
+        let tail = self.of(id, LossKind::Tail).last().map(|loss| loss.start);
+        self.holes(id, self.tail_epoch(id)).iter().map(|hole| hole.start).chain(tail).max()
+    }
+
+    /// When the last loss was accepted, in milliseconds since the Unix epoch.
+    #[must_use]
+    pub fn last_ms(&self, id: PartitionId) -> Option<u64> {
+        self.0.get(&id)?.iter().map(|loss| loss.at_ms.unsigned_abs()).max()
+    }
+
     /// The holes that were accepted in this leader epoch or later.
     #[must_use]
     pub fn holes(&self, id: PartitionId, since: LeaderEpoch) -> Vec<Range<Offset>> {

@@ -2812,6 +2812,10 @@ pub struct HashRecordsResponse {
     pub start_offset: u64,
     #[prost(uint64, tag = "3")]
     pub end_offset: u64,
+    #[prost(uint64, tag = "4")]
+    pub last_stable_offset: u64,
+    #[prost(uint64, tag = "5")]
+    pub high_watermark: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RecordHash {

@@ -5629,6 +5629,9 @@ pub struct AcceptLossResponse {
     /// What partitions still wait for; at most 10,000 entries.
     #[prost(message, repeated, tag = "3")]
     pub pending: ::prost::alloc::vec::Vec<PartitionLoss>,
+    /// What was given up before this call; at most 10,000 entries.
+    #[prost(message, repeated, tag = "4")]
+    pub earlier: ::prost::alloc::vec::Vec<PartitionLoss>,
 }
 /// Records that no running replica has.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1,7 +1,7 @@
 //! Compares the records of two replicas, which may be compacted to different degrees.
 
 use ottla_proto::Offset;
-use ottla_proto::internal::v1::RecordHash;
+use ottla_proto::internal::v1::{HashRecordsResponse, RecordHash};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// About 8 MB. Further differences are not tracked until compaction explains some of these.
@@ -14,6 +14,19 @@ pub(crate) struct Comparison {
     unmatched: BTreeMap<u64, [Option<Offset>; 2]>,
     /// The first offset at which the sides have different records.
     conflict: Option<Offset>,
+}
+
+/// Returns the side that keeps a transaction open `now`, although it has all records with which the other
+/// side had ended it `earlier`.
+pub(crate) fn blocked_side(
+    earlier: &[HashRecordsResponse; 2],
+    now: &[HashRecordsResponse; 2],
+) -> Option<usize> {
+    (0..2).find(|&side| {
+        let (own, other) = (&now[side], &earlier[1 - side]);
+        own.high_watermark >= other.high_watermark
+            && own.last_stable_offset < other.last_stable_offset
+    })
 }
 
 impl Comparison {
@@ -55,6 +68,19 @@ impl Comparison {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_lagging_replica_is_not_blocked() {
+        let at = |last_stable_offset, high_watermark| HashRecordsResponse {
+            last_stable_offset,
+            high_watermark,
+            ..Default::default()
+        };
+        let earlier = [at(5, 8), at(9, 9)];
+        assert_eq!(blocked_side(&earlier, &earlier), None);
+        assert_eq!(blocked_side(&earlier, &[at(9, 12), at(13, 13)]), None);
+        assert_eq!(blocked_side(&earlier, &[at(5, 9), at(9, 9)]), Some(0));
+    }
 
     /// Each character is an offset: a value of that key, its tombstone in upper case, or `.` for none.
     fn differences(one: &str, other: &str) -> Vec<(Offset, usize)> {

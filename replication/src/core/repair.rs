@@ -63,6 +63,10 @@ pub(crate) struct Evidence {
     pub(crate) is_outdated: bool,
     /// The offsets whose loss an operator has accepted.
     pub(crate) accepted: Vec<Range<Offset>>,
+    /// A hole must reach this offset, to abort the transactions whose markers it may hide.
+    pub(crate) min_hole_end: Offset,
+    /// Followers copy the leader's replacement of a hole, so that all are equal.
+    pub(crate) is_follower: bool,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -90,9 +94,12 @@ pub(crate) fn without_copy(evidence: &Evidence) -> Action {
     }
     let elsewhere = responses.iter().filter_map(|it| it.next_offset);
     let later = elsewhere.chain([evidence.next_local]).filter(|at| *at > missing.start);
-    let end = later.fold(missing.end, Offset::min);
-    match evidence.accepted.iter().find(|it| it.contains(&missing.start)) {
-        Some(accepted) => Action::GiveUp(end.min(accepted.end)),
+    let end = later.fold(missing.end, Offset::min).max(evidence.min_hole_end);
+    let accepted = evidence.accepted.iter().filter(|it| it.contains(&missing.start));
+    match accepted.map(|it| it.end).max() {
+        Some(_) if evidence.is_follower => Action::Wait,
+        Some(end) if end < evidence.min_hole_end => Action::Report(evidence.min_hole_end),
+        Some(end) => Action::GiveUp(end.min(missing.end)),
         None => Action::Report(end),
     }
 }
@@ -144,7 +151,11 @@ mod tests {
     fn only_accepted_offsets_without_any_copy_are_given_up() {
         assert_eq!(decide(|it| it.accepted = vec![0..10, 11..20]), Report(15));
         assert_eq!(decide(|it| it.accepted.push(10..12)), GiveUp(12));
-        assert_eq!(decide(|it| it.accepted.push(0..20)), GiveUp(15));
+        assert_eq!(decide(|it| it.accepted.push(0..30)), GiveUp(20));
+        let accepted = || vec![10..11, 10..12];
+        assert_eq!(decide(|it| (it.accepted, it.is_follower) = (accepted(), true)), Wait);
+        assert_eq!(decide(|it| (it.accepted, it.min_hole_end) = (accepted(), 13)), Report(13));
+        assert_eq!(decide(|it| it.min_hole_end = 17), Report(17));
         let partial = Response { next_offset: Some(11), ..Default::default() };
         assert_eq!(decide(|it| it.responses.push(partial)), Report(11));
     }

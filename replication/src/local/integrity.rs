@@ -42,9 +42,8 @@ pub(crate) fn report(context: &Context) -> Integrity {
         partition.divergence.lock().iter().cloned().for_each(&mut add);
         if let Some(hole) = partition.holes.lock().first() {
             add(format!(
-                "has no intact copy of offsets {} to {} on a running node: see `ottla cluster accept-loss`",
-                hole.start,
-                hole.end - 1
+                "has no intact copy of {} on a running node: see `ottla cluster accept-loss`",
+                ottla_proto::health::name_offsets(hole.start, hole.end, false)
             ));
         }
         if let Some(damage) = log.damage().first() {

@@ -59,8 +59,9 @@ fn leaderless(context: &Context, has_waited: bool) -> Vec<(PartitionId, LogSumma
         let has_resigned = partition.resigned_in.lock().is_some_and(|epoch| {
             status.leader_epoch == if status.leader.is_some() { epoch } else { epoch.next() }
         });
-        let holes = partition.leading().map(|_| partition.holes.lock().clone()).unwrap_or_default();
-        if status.leader.is_some() && !has_resigned && holes.is_empty() {
+        let holes = partition.holes.lock().clone();
+        let leads_with_holes = !holes.is_empty() && partition.leading().is_some();
+        if status.leader.is_some() && !has_resigned && !leads_with_holes {
             return None;
         }
         let log = partition.log()?;

@@ -6,17 +6,11 @@ use ottla_proto::{ApiError, PartitionId};
 use tokio::time::Instant;
 
 impl Replicas {
-    /// The producers of a led partition whose transaction has been open since before it lost its tail.
-    /// The tail may have had their marker, or some of their records.
+    /// The producers of a led partition whose transaction has been open since before a loss.
+    /// The lost offsets may have had their marker, or some of their records.
     #[must_use]
     pub fn interrupted_transactions(&self, id: PartitionId) -> Vec<ActiveProducer> {
-        let lost_from = self
-            .context
-            .image()
-            .losses
-            .of(id, ottla_metadata::records::LossKind::Tail)
-            .last()
-            .map(|loss| loss.start);
+        let lost_from = self.context.image().losses.last_start(id);
         let log = lost_from
             .and_then(|at| self.led_log(id).filter(|(_, log)| log.last_stable_offset(at) < at));
         let mut producers = log.map(|(_, log)| log.active_producers()).unwrap_or_default();

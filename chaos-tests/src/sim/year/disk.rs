@@ -40,7 +40,7 @@ impl DiskCopy {
             for batch in batch_headers(&batches) {
                 let (header, range) = batch?;
                 next = header.next_offset();
-                if !header.is_control() && !aborted.iter().any(|it| it.covers(&header)) {
+                if !header.is_control() && !aborted.iter().any(|it| it.contains(&header)) {
                     records.extend(
                         decode_records(&batches.slice(range)).collect::<Result<Vec<_>, _>>()?,
                     );

@@ -11,6 +11,7 @@ use crate::sim::load::created_with;
 use crate::sim::{network, os, trace};
 use anyhow::{Context as _, ensure};
 use ottla_client::{ProducerRecord, v1};
+use ottla_commitlog::format::batch_headers;
 use ottla_proto::Offset;
 use std::ops::Range;
 use std::time::Duration;
@@ -26,6 +27,11 @@ const DETECTION_TIME: Duration = Duration::from_secs(15);
 
 /// Damage before this byte of a batch can leave its records usable.
 const CRC_POSITION: usize = 17;
+
+/// Flips a bit at or after this byte.
+fn flip_from(first: usize) -> impl FnOnce(&mut [u8]) {
+    move |batch| batch[rand::random_range(first..batch.len())] ^= 1 << rand::random_range(0..8)
+}
 
 impl Year {
     /// A node returns from a snapshot that is weeks old, while the others keep running.
@@ -57,10 +63,12 @@ impl Year {
         self.machines.cut_power(&all).await;
         ottla_metadata::recovery::mark_restored(disk)?;
         self.machines.restore(restored, read_all(disk.shared.vfs(), &disk.data_dir)?).await?;
-        self.machines.start(early).await;
-        for _ in 0..2 {
-            sleep(Duration::from_secs(2)).await;
-            self.machines.skip(Duration::from_mins(2)).await;
+        for group in [early, &late[1..]] {
+            self.machines.start(group).await;
+            for _ in 0..2 {
+                sleep(Duration::from_secs(2)).await;
+                self.machines.skip(Duration::from_mins(2)).await;
+            }
         }
         self.machines.start(&all).await;
         self.until_healthy().await?;
@@ -77,8 +85,7 @@ impl Year {
         let records = &self.workload.topics[PLAIN].records;
         let record = records[records.len() - rand::random_range(1..=3)].clone();
         self.machines.kill(&nodes[..1]).await;
-        self.damage_batch(nodes[0], record.value.as_deref().unwrap_or_default(), CRC_POSITION)
-            .await?;
+        self.damage_batch(nodes[0], PLAIN, record.offset, flip_from(CRC_POSITION)).await?;
         self.machines.start(&nodes[..1]).await;
         self.expect_condition("INTEGRITY", PLAIN).await?;
         self.machines.skip(Duration::from_hours(1)).await;
@@ -87,6 +94,26 @@ impl Year {
         self.allow_loss(PLAIN, record.offset..record.offset + 1).await?;
         self.assign(PLAIN, nodes[..3].to_vec()).await?;
         self.set(PLAIN, "min.insync.replicas", "2").await
+    }
+
+    /// The only copy of an abort marker is overwritten. The producer's next commit must not replace it.
+    pub(super) async fn destroy_marker(&mut self) -> anyhow::Result<()> {
+        let nodes = self.machines.shuffled();
+        self.set(COMPACTED, "min.insync.replicas", "1").await?;
+        self.assign(COMPACTED, nodes[..1].to_vec()).await?;
+        self.workload.write(&[COMPACTED]).await?;
+        for commits in [false, true] {
+            let transaction = self.workload.begin().await?;
+            self.workload.finish(transaction, commits).await?;
+        }
+        self.until_healthy().await?;
+        let marker = self.workload.end(COMPACTED) - 2;
+        self.machines.kill(&nodes[..1]).await;
+        self.damage_batch(nodes[0], COMPACTED, marker, |batch| batch.fill(0xAA)).await?;
+        self.machines.start(&nodes[..1]).await;
+        self.accept_loss(COMPACTED).await?;
+        self.assign(COMPACTED, nodes[..3].to_vec()).await?;
+        self.set(COMPACTED, "min.insync.replicas", "2").await
     }
 
     /// All nodes lose power, and one boots minutes after the others. No operator helps.
@@ -121,40 +148,38 @@ impl Year {
         self.until_healthy().await?;
         let (nodes, replicas) = (self.machines.shuffled(), self.partition(topic).await?.replicas);
         self.machines.kill(&nodes).await;
-        let values =
-            self.workload.topics[topic].records.iter().rev().filter_map(|it| it.value.as_ref());
-        for (node, value) in replicas.into_iter().zip(values) {
-            self.damage_batch(node, value, 0).await?;
+        let records =
+            self.workload.topics[topic].records.iter().rev().filter(|it| it.value.is_some());
+        for (node, record) in replicas.into_iter().zip(records) {
+            self.damage_batch(node, topic, record.offset, flip_from(0)).await?;
         }
         self.machines.start(&nodes).await;
         Ok(())
     }
 
-    /// Flips a bit at or after byte `from` of the batch with this value, which is then in no journal.
-    async fn damage_batch(&self, node: u64, value: &[u8], from: usize) -> anyhow::Result<()> {
-        let disk = &self.disks(vec![node]).await?[&node].0;
-        let mut files = read_all(disk.shared.vfs(), &disk.data_dir)?;
-        let in_service =
-            files.iter_mut().filter(|(path, _)| path.starts_with(disk.data_dir.join("partitions")));
-        for (path, bytes) in
-            in_service.filter(|(path, _)| path.extension().is_some_and(|it| it == "log"))
+    /// Changes the batch at an offset, which is then in no journal.
+    async fn damage_batch(
+        &self,
+        node: u64,
+        topic: &str,
+        offset: Offset,
+        change: impl FnOnce(&mut [u8]),
+    ) -> anyhow::Result<()> {
+        let disk = &self.disks(vec![node]).await?[&node];
+        let mut files = read_all(disk.0.shared.vfs(), &disk.0.data_dir)?;
+        let dir = disk.0.data_dir.join(format!("partitions/{}-0", disk.image()?.topic_ids[topic]));
+        let own = files.iter_mut().filter(|(path, _)| path.starts_with(&dir));
+        for (path, bytes) in own.filter(|(path, _)| path.extension().is_some_and(|it| it == "log"))
         {
-            let mut batches = ottla_commitlog::format::batch_headers(bytes).map_while(Result::ok);
-            let found = batches
-                .find(|(_, range)| bytes[range.clone()].windows(value.len()).any(|it| it == value));
-            drop(batches);
-            if let Some((header, range)) = found {
-                let at = rand::random_range(from..range.len());
-                trace::told(&format!(
-                    "year: damaging byte {at} of offset {} in {}",
-                    header.base_offset,
-                    path.display()
-                ));
-                bytes[range.start + at] ^= 1 << rand::random_range(0..8);
+            let found =
+                batch_headers(bytes).map_while(Result::ok).find(|(it, _)| it.base_offset == offset);
+            if let Some((_, range)) = found {
+                trace::told(&format!("year: damaging offset {offset} in {}", path.display()));
+                change(&mut bytes[range]);
                 return self.machines.restore(node, files).await;
             }
         }
-        anyhow::bail!("node {node} lacks {value:?}")
+        anyhow::bail!("node {node} lacks offset {offset} of {topic}")
     }
 
     /// The only in-sync replica dies, and the operator continues with one that lags.
@@ -249,14 +274,15 @@ impl Year {
     /// Whatever works while a node is off must also work while it is half-connected.
     pub(super) async fn half_connect(&mut self) -> anyhow::Result<()> {
         use Degradation::{Deaf, InboundBlocked, Mute, OutboundBlocked, PairBlocked, PairCut};
-        let (mut others, at_boot) = (self.machines.shuffled(), rand::random_ratio(1, 3));
+        let (mut others, at_boot) = (self.machines.shuffled(), rand::random());
         let node = if at_boot { self.admin.describe_quorum().await?.leader_id } else { others[0] };
         others.retain(|it| *it != node);
         // This topic stops if the wrong node is sidelined.
         self.assign(PLAIN, others[..2].to_vec()).await?;
         self.until_healthy().await?;
-        let fault = [OutboundBlocked, PairBlocked, InboundBlocked, Mute, Deaf, PairCut]
-            [rand::random_range(0..if rand::random() { 2 } else { 6 })];
+        let hardest = if at_boot { OutboundBlocked } else { PairBlocked };
+        let faults = [OutboundBlocked, PairBlocked, InboundBlocked, Mute, Deaf, PairCut];
+        let fault = *faults.get(rand::random_range(0..2 * faults.len())).unwrap_or(&hardest);
         let links = match fault {
             PairBlocked => vec![(node, others[0], LinkFault::Blocked)],
             _ => fault.links(node, &Vec::from_iter(1..=self.machines.count)),

@@ -82,6 +82,7 @@ impl Year {
             lose_last_replica,
             restore_during_outage,
             destroy_batch,
+            destroy_marker,
             half_connect,
             suspend_all,
             restore_without_leader

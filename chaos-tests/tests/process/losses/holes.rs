@@ -5,10 +5,10 @@ use crate::queue_edges::next;
 use ottla_proto::{GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC};
 use std::path::Path;
 
-const SEGMENT: &str = "00000000000000000000.log";
+pub(super) const SEGMENT: &str = "00000000000000000000.log";
 
-async fn cluster_with_records(nodes: u64) -> anyhow::Result<Cluster> {
-    let cluster = Cluster::start_patient_with(nodes, "shutdown_timeout_ms = 200\n").await?;
+pub(super) async fn cluster_with_records(nodes: u64) -> anyhow::Result<Cluster> {
+    let cluster = Cluster::start_with(nodes, "shutdown_timeout_ms = 200\n").await?;
     for topic in [TOPIC, GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC] {
         cluster.create_topic(topic, 1, &[]).await?;
     }
@@ -17,8 +17,8 @@ async fn cluster_with_records(nodes: u64) -> anyhow::Result<Cluster> {
 }
 
 /// Crashes all nodes once their journals are empty. Returns each node's segment.
-async fn crash(cluster: &mut Cluster, nodes: &[u64]) -> anyhow::Result<Vec<PathBuf>> {
-    let dirs = log_dirs(cluster).await?;
+pub(super) async fn crash(cluster: &mut Cluster, nodes: &[u64]) -> anyhow::Result<Vec<PathBuf>> {
+    let dirs = log_dirs(cluster, TOPIC).await?;
     for id in nodes {
         cluster.node(*id).end().await?;
     }
@@ -29,7 +29,7 @@ async fn crash(cluster: &mut Cluster, nodes: &[u64]) -> anyhow::Result<Vec<PathB
 }
 
 /// Changes a file, given the position of a record's key.
-fn damage(
+pub(super) fn damage(
     file: &Path,
     number: u64,
     change: impl FnOnce(&mut Vec<u8>, usize),
@@ -41,11 +41,21 @@ fn damage(
     Ok(std::fs::write(file, bytes)?)
 }
 
-fn flip(file: &Path, number: u64) -> anyhow::Result<()> {
+pub(super) fn flip(file: &Path, number: u64) -> anyhow::Result<()> {
     damage(file, number, |bytes, at| bytes[at] ^= 1)
 }
 
-async fn accept_loss(cluster: &Cluster, offsets: Range<u64>) -> anyhow::Result<()> {
+pub(super) async fn accept_losses(cluster: &Cluster, count: usize) -> anyhow::Result<()> {
+    wait_until("the losses are listed", async || {
+        let pending = &cluster.operate(&["accept-loss"])?["pending"];
+        ensure!(pending.as_array().is_some_and(|it| it.len() == count), "{pending}");
+        Ok(())
+    })
+    .await?;
+    cluster.operate(&["accept-loss", "--yes"]).map(drop)
+}
+
+pub(super) async fn accept_loss(cluster: &Cluster, offsets: Range<u64>) -> anyhow::Result<()> {
     wait_until("the loss is listed", async || {
         let loss = &cluster.operate(&["accept-loss"])?["pending"][0];
         ensure!(
@@ -100,7 +110,7 @@ async fn a_flipped_bit_on_a_single_node_costs_one_batch_and_needs_consent() -> a
 async fn a_flipped_bit_in_the_journal_costs_nothing() -> anyhow::Result<()> {
     for number in [5, 9] {
         let mut cluster = cluster_with_records(1).await?;
-        let segment = log_dirs(&cluster).await?[0].join(SEGMENT);
+        let segment = log_dirs(&cluster, TOPIC).await?[0].join(SEGMENT);
         kill(&mut cluster, &[1])?;
         // As after a power loss.
         damage(&segment, 1, Vec::truncate)?;
@@ -139,26 +149,35 @@ async fn groups_and_queues_get_every_record_that_is_written_after_a_loss() -> an
 }
 
 #[tokio::test]
-async fn a_lost_abort_marker_neither_blocks_readers_nor_commits_its_records() -> anyhow::Result<()>
-{
+async fn one_command_lists_and_accepts_a_hole_and_a_lost_tail() -> anyhow::Result<()> {
     let mut cluster = cluster_with_records(1).await?;
-    let producer = transactional(&client(&cluster).await?, "writer");
-    let mut aborted = producer.begin().await?;
-    producer.send_and_wait(TOPIC, ProducerRecord::value("aborted")).await?;
-    write(&cluster, 10..11).await?;
-    aborted.abort().await?;
-    wait_until("the marker is written", async || {
-        ensure!(read(&cluster)? == values(0..11));
+    let segment = &crash(&mut cluster, &[1]).await?[0];
+    flip(segment, 2).and(damage(segment, 7, Vec::truncate))?;
+    start(&mut cluster, &[1])?;
+    accept_losses(&cluster, 2).await?;
+    assert_eq!(read(&cluster)?, values([0, 1, 3, 4, 5, 6]));
+    let earlier = &cluster.operate(&["accept-loss"])?["earlier"];
+    assert!(earlier[0]["start_offset"] == 2 && earlier[1]["start_offset"] == 7, "{earlier}");
+    Ok(())
+}
+
+#[tokio::test]
+#[ignore = "minutes: .ci/long faults"]
+async fn a_node_that_returns_with_an_accepted_hole_sets_its_records_aside() -> anyhow::Result<()> {
+    let mut cluster = cluster_with_records(3).await?;
+    let segments = crash(&mut cluster, &[1, 2, 3]).await?;
+    segments[..2].iter().try_for_each(|segment| flip(segment, 3))?;
+    start(&mut cluster, &[1, 2])?;
+    accept_losses(&cluster, 1).await?;
+    start(&mut cluster, &[3])?;
+    wait_until("node 3 has given the record up", async || {
+        ensure!(cluster.nodes()[2].log()?.contains("DATA_LOST"));
         Ok(())
     })
     .await?;
-
-    damage(&crash(&mut cluster, &[1]).await?[0], 10, Vec::truncate)?;
-    start(&mut cluster, &[1])?;
-    accept_loss(&cluster, 11..13).await?;
-    let mut committed = producer.begin().await?;
-    producer.send_and_wait(TOPIC, ProducerRecord::value(value(10))).await?;
-    committed.commit().await?;
-    assert_eq!(consume(&cluster, &["--max=11"])?, values(0..11));
-    Ok(())
+    assign(&cluster, &[3, 1, 2]).await?;
+    assert_eq!(read(&cluster)?, values((0..3).chain(4..10)));
+    let kept = read_all(&RealVfs, &cluster.node(3).data_dir().join("set-aside"))?;
+    assert!(kept.values().any(|it| String::from_utf8_lossy(it).contains(&value(3))));
+    cluster.wait_healthy().await
 }

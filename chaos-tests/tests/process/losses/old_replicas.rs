@@ -25,7 +25,7 @@ async fn cluster_with_old_replica() -> anyhow::Result<Cluster> {
     aborted.abort().await?;
 
     let (dirs, mut tombstone) = (
-        log_dirs(&cluster).await?,
+        log_dirs(&cluster, TOPIC).await?,
         Some(ProducerRecord { key: Some(value(0).into()), ..Default::default() }),
     );
     wait_until("the tombstone and the marker are purged", async || {
@@ -69,7 +69,7 @@ async fn a_drained_node_revives_no_deleted_or_aborted_record() -> anyhow::Result
 async fn the_scrubber_finds_replicas_that_have_already_diverged() -> anyhow::Result<()> {
     let mut cluster = cluster_with_old_replica().await?;
     // With this horizon, the replica continues its log as older releases did.
-    let dir = log_dirs(&cluster).await?.swap_remove(2);
+    let dir = log_dirs(&cluster, TOPIC).await?.swap_remove(2);
     ottla_commitlog::checkpoint::write_atomically(
         &RealVfs,
         &dir.join("purge-horizon"),

@@ -46,7 +46,9 @@ impl Broker {
             add(MISCONFIGURED, Vec::from_iter(redundancy::warning(&image)));
             let clock = self.metadata.clock();
             let mut losses = Vec::from_iter(image.recent_losses(clock.now_ms()));
-            losses.sort_by_key(|(.., loss)| std::cmp::Reverse(loss.at_ms));
+            losses.sort_by_key(|(topic, _, loss)| {
+                (ottla_proto::is_internal_topic(topic), -loss.at_ms)
+            });
             let losses = Vec::from_iter(losses.into_iter().map(|(topic, index, loss)| {
                 format!(
                     "{topic}-{index} ({})",

@@ -1,9 +1,9 @@
-//! Aborts the transactions that were open where a partition lost its tail.
+//! Aborts the transactions that were open where a partition lost records.
 //!
 //! Without its marker, such a transaction would block `read_committed` consumers, and then share the
 //! outcome of the producer's next one. The partition rejects transactional writes meanwhile.
 
-use super::manual_abort::{abort_hanging, abort_live, candidates};
+use super::manual_abort::{abort_live, abort_marker, candidates};
 use crate::Broker;
 use ottla_commitlog::ActiveProducer;
 use ottla_coordinator::transaction::{Describe, Producer, State};
@@ -54,5 +54,5 @@ async fn abort(
         return Ok(());
     }
     tracing::warn!(%partition, offset = found.open_since, "aborting a transaction whose marker was lost");
-    abort_hanging(broker, partition, found).await
+    broker.markers.write_to(abort_marker(found), partition).await
 }

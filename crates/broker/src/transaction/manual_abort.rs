@@ -58,20 +58,15 @@ impl Operation for WriteTxnMarker<'_> {
             let message = "aborting a hanging transaction requires feature level 5";
             return Err(ApiError::new(R::FeatureLevelTooLow, message));
         }
-        abort_hanging(broker, partition, &found).await
+        broker.markers.write_to(abort_marker(&found), partition).await
     }
 }
 
-pub(super) async fn abort_hanging(
-    broker: &Broker,
-    partition: PartitionId,
-    found: &ActiveProducer,
-) -> Result<(), ApiError> {
+pub(super) fn abort_marker(found: &ActiveProducer) -> Marker {
     // A higher epoch than that of the last marker could fence the producer's coordinator.
     let coordinator_epoch = LeaderEpoch(u32::try_from(found.coordinator_epoch).unwrap_or(0));
     let producer = Producer { id: found.id, epoch: found.epoch };
-    let marker = Marker { producer, epoch: producer.epoch, commit: false, coordinator_epoch };
-    broker.markers.write_to(marker, partition).await
+    Marker { producer, epoch: producer.epoch, commit: false, coordinator_epoch }
 }
 
 /// Returns true if a producer's open transaction in a partition is the one that a coordinator has
@@ -79,7 +74,7 @@ pub(super) async fn abort_hanging(
 ///
 /// # Errors
 /// `INVALID_TRANSACTION_STATE` if neither is certain.
-fn is_live(
+pub(super) fn is_live(
     transaction: &Transaction,
     producer: Producer,
     partition: PartitionId,

@@ -5,6 +5,7 @@ mod admission;
 pub(crate) mod interrupted;
 mod manual_abort;
 mod markers;
+pub(crate) mod orphans;
 mod producer;
 mod producer_ids;
 

@@ -53,22 +53,32 @@ pub(super) async fn run(args: &AcceptLoss) -> anyhow::Result<()> {
         losses = admin.accept_loss(losses.pending).await?;
         losses.pending.retain(is_selected);
     }
-    let (accepted, pending) = (&losses.accepted, &losses.pending);
+    losses.earlier.retain(is_selected);
+    let (earlier, accepted, pending) = (&losses.earlier, &losses.accepted, &losses.pending);
     Ok(args.connection.format.print(
-        || text(accepted, pending),
-        || json!({ "accepted": json(accepted), "pending": json(pending) }),
+        || text(earlier, accepted, pending),
+        || json!({ "earlier": json(earlier), "accepted": json(accepted), "pending": json(pending) }),
     )?)
 }
 
-fn text(accepted: &[PartitionLoss], pending: &[PartitionLoss]) -> String {
+fn text(
+    earlier: &[PartitionLoss],
+    accepted: &[PartitionLoss],
+    pending: &[PartitionLoss],
+) -> String {
     let line = |verb: &str, loss: &PartitionLoss| {
         let offsets = name_offsets(loss.start_offset, loss.end_offset, loss.is_tail);
         let absent = name_nodes("; unavailable replicas that may have them", &loss.absent_nodes);
         format!("{}-{} {verb} {offsets}{}", loss.topic, loss.partition, absent.unwrap_or_default())
     };
-    let mut lines = Vec::from_iter(accepted.iter().map(|loss| line("has given up", loss)));
+    let mut lines = Vec::from_iter(earlier.iter().map(|loss| line("lost earlier:", loss)));
+    lines.extend(accepted.iter().map(|loss| line("has given up", loss)));
     lines.extend(pending.iter().map(|loss| line("would lose", loss)));
     if !pending.is_empty() {
+        lines.push(
+            "transactions that were open at these offsets may be aborted, even committed ones"
+                .to_owned(),
+        );
         lines.push("run this command with --yes to give these records up".to_owned());
     } else if accepted.is_empty() {
         lines.push("no partition with a running replica waits for lost records".to_owned());

@@ -109,7 +109,7 @@ pub(super) fn mark_restored(args: &MarkRestoredArgs) -> anyhow::Result<ExitCode>
     let node_id = config.node_id;
     StoppedNode::open(config)?.mark_restored()?;
     let text = format!(
-        "node {node_id} is marked as restored: it copies newer data from the other nodes, and loses what only it had"
+        "node {node_id} is marked as restored: data from after the snapshot is lost, unless another node has it"
     );
     args.format.print(|| text, || json!({ "node_id": node_id, "restored": true }))?;
     Ok(ExitCode::SUCCESS)

@@ -15,6 +15,10 @@ const MARKER_BYTES: usize = 78;
 /// The base offset, length and leader epoch of a batch.
 const PREFIX_BYTES: usize = 16;
 
+/// Positions in a batch header.
+const LENGTH_AT: usize = 8;
+const LAST_OFFSET_DELTA_AT: usize = 23;
+
 /// What a damaged segment has at an offset.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Salvaged {
@@ -135,6 +139,32 @@ impl Log {
         })
     }
 
+    /// Whether the damage at `offset` is evidently one batch, and has not the size of a marker.
+    pub(super) fn hides_no_marker(&self, slot: &Slot, offset: Offset) -> Result<bool, LogError> {
+        let Salvaged::HoleUntil(end) = self.salvage(offset, 1)? else { return Ok(false) };
+        let (segment, last) = (&slot.segment, *slot.segment.salvaged.lock());
+        let position = match last.filter(|(_, at)| at.offset < offset) {
+            None if offset == segment.base => 0,
+            Some((_, at))
+                if let Some(header) = segment.header_at(at.position, slot.size)?
+                    && header.next_offset() == offset =>
+            {
+                at.position + header.total_len() as u64
+            }
+            _ => return Ok(false),
+        };
+        let next = segment.next_intact(Cursor { position, offset }, slot.size)?;
+        let len = next.map_or(slot.size, |it| it.position).saturating_sub(position);
+        let header = segment.bytes_at(position, HEADER_LEN, slot.size)?;
+        let has =
+            |at: usize, value: u64| header.get(at..at + 4) == Some(&(value as u32).to_be_bytes());
+        // One flipped bit leaves either field intact.
+        let is_one_batch = has(LENGTH_AT, len.wrapping_sub(LENGTH_AT as u64 + 4))
+            || has(LAST_OFFSET_DELTA_AT, end - offset - 1);
+        let is_cut_marker = len < MARKER_BYTES as u64 && next.is_none();
+        Ok(is_one_batch && len != MARKER_BYTES as u64 && !is_cut_marker)
+    }
+
     fn expected_batch(
         &self,
         slot: &Slot,
@@ -155,8 +185,8 @@ impl Log {
         Ok((0..8 * stored.len()).find_map(|bit| {
             let mut bytes = stored.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);
-            let is_marker = |it: &BatchHeader| it.is_control() && it.total_len() == MARKER_BYTES;
-            Some((check_batch(&bytes).ok().filter(is_marker).filter(fits)?, bytes))
+            let is_whole = |it: &BatchHeader| it.total_len() == MARKER_BYTES;
+            Some((check_batch(&bytes).ok().filter(is_whole).filter(fits)?, bytes))
         }))
     }
 }

@@ -20,14 +20,6 @@ pub struct AbortedTxn {
 }
 
 impl AbortedTxn {
-    /// Whether a batch has records of this transaction.
-    #[must_use]
-    pub fn covers(&self, header: &crate::format::BatchHeader) -> bool {
-        header.is_transactional()
-            && header.producer_id == self.producer_id
-            && (self.first_offset..self.last_offset).contains(&header.base_offset)
-    }
-
     /// Whether a reader of `from..upper` meets records of it.
     #[must_use]
     pub fn touches(&self, from: Offset, upper: Offset) -> bool {

@@ -169,6 +169,21 @@ impl GroupCoordinator {
         self.runtime.call(id, handler).await
     }
 
+    /// Returns the marker that would abort each transaction with pending offsets in a partition.
+    pub async fn abort_markers(&self, id: PartitionId) -> Result<Vec<Marker>, ApiError> {
+        let handler = move |shard: &mut Shard, batch: &mut WriteBatch, reply| {
+            let pending = shard.groups.iter().flat_map(|(_, group)| &group.pending);
+            let markers = pending.map(|(&id, it)| Marker {
+                producer: crate::transaction::Producer { id, epoch: it.epoch },
+                epoch: it.epoch,
+                commit: false,
+                coordinator_epoch: it.coordinator_epoch,
+            });
+            batch.respond(reply, Ok(markers.collect()));
+        };
+        self.runtime.call(id, handler).await
+    }
+
     /// Returns a group with its members and offsets.
     pub async fn get(&self, group: &str) -> Result<Group> {
         self.execute(group, move |shard, _, id| {

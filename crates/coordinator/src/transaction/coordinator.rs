@@ -41,7 +41,13 @@ impl TransactionCoordinator {
     ) -> Self {
         let open = Open::default();
         let clock = metadata.clock();
-        let context = Context { clock: clock.clone(), options, markers, open: open.clone() };
+        let context = Context {
+            images: metadata.images(),
+            clock: clock.clone(),
+            options,
+            markers,
+            open: open.clone(),
+        };
         let runtime = Runtime::start(replicas, clock.clone(), context);
         Self { runtime, producer_ids, open }
     }

@@ -17,10 +17,12 @@ use crate::runtime::{Envelope, LeaderLog, Mailbox, Reload, Reply, Shard, WriteBa
 use futures::FutureExt as _;
 use futures::future::OptionFuture;
 use ottla_host::ClusterClock;
+use ottla_metadata::image::{Image, Losses};
 use ottla_proto::v1::CommitProgress;
 use ottla_proto::{LeaderEpoch, Offset, TRANSACTIONS_TOPIC};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep_until};
 
 /// Most transactions and ids that expire in one batch.
@@ -33,6 +35,7 @@ type Result<T, E = TransactionError> = std::result::Result<T, E>;
 
 #[derive(Clone)]
 pub(super) struct Context {
+    pub(super) images: watch::Receiver<Arc<Image>>,
     pub(super) clock: ottla_host::ClusterClock,
     pub(super) options: TransactionOptions,
     pub(super) markers: Arc<dyn MarkerWriter>,
@@ -57,6 +60,9 @@ pub(super) struct TransactionShard {
     epoch: LeaderEpoch,
     transactions: Transactions,
     clock: ClusterClock,
+    images: watch::Receiver<Arc<Image>>,
+    /// The losses that the open transactions were last checked against.
+    losses: Losses,
     connections: ConnectionFence,
     markers: MarkerTasks,
     /// Outcomes in the current batch. Their markers are written once it commits.
@@ -102,11 +108,21 @@ impl Shard for TransactionShard {
 
     fn start(
         context: &Context,
-        transactions: Transactions,
+        mut transactions: Transactions,
         partition: &LeaderLog,
         log_end: Offset,
-        _: &mut WriteBatch,
+        batch: &mut WriteBatch,
     ) -> Self {
+        let (lost_at_ms, now_ms) = (
+            context.images.borrow().losses.last_ms(partition.id),
+            context.clock.now_ms().unsigned_abs(),
+        );
+        for record in
+            lost_at_ms.map(|at| transactions.retire_producers(at, now_ms)).unwrap_or_default()
+        {
+            batch.append(vec![record.encode()]);
+            transactions.replay(record);
+        }
         let mut markers = MarkerTasks::new(Arc::clone(&context.markers), partition.epoch);
         for (id, prepared) in transactions.prepared() {
             markers.start(Arc::clone(id), prepared.clone());
@@ -118,6 +134,8 @@ impl Shard for TransactionShard {
             epoch: partition.epoch,
             clock: context.clock.clone(),
             transactions,
+            images: context.images.clone(),
+            losses: Losses::default(),
             connections: ConnectionFence::since(Instant::now()),
             markers,
             prepared: Vec::new(),
@@ -154,6 +172,13 @@ impl Shard for TransactionShard {
         for (id, marker) in event.marked {
             let complete = self.transactions.complete(&id, marker, self.now_ms());
             self.apply(batch, complete);
+        }
+        let losses = self.images.borrow().losses.clone();
+        if losses != self.losses {
+            let aborted =
+                self.transactions.abort_after_losses(|id| losses.last_ms(id), self.now_ms());
+            aborted.into_iter().for_each(|record| self.apply(batch, Some(record)));
+            self.losses = losses;
         }
         if event.check_timeouts {
             let confirmed_ms = self.clock.confirmed_ms().map(i64::unsigned_abs);

@@ -6,12 +6,13 @@
 
 use super::copies::Copies;
 use super::scrubber::step_duration;
-use crate::core::comparison::Comparison;
+use crate::core::comparison::{Comparison, blocked_side};
 use crate::local::Context;
 use crate::local::maintenance::{held, pause};
 use crate::local::serve::hashes;
 use crate::local::state::partition::Partition;
 use ottla_metadata::records::FeatureLevel;
+use ottla_proto::internal::v1::HashRecordsResponse;
 use ottla_proto::{NodeId, Offset};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -59,7 +60,7 @@ pub(super) async fn run(context: &Context) {
     }
 }
 
-/// Describes the first difference from one of the peers. The outer `None` means that a read failed.
+/// Describes the first difference from one of the peers. The outer `None` means that it is not known yet.
 async fn compare(
     context: &Context,
     partition: &Partition,
@@ -69,11 +70,17 @@ async fn compare(
         let mut pair =
             Pair { context, partition, peer, copies: Copies::new(context, partition.id) };
         let mut found = pair.differences().await?;
-        // A compaction or deletion during one pass can look like a difference.
+        // One side may have compacted a record in favour of one beyond the end of the first pass.
         if !found.is_empty() {
             found = &found & &pair.differences().await?;
         }
         if let Some(&(offset, side)) = found.first() {
+            // If the record is gone, its successor may have been compacted before the pass reached it.
+            let sides = pair.read(offset, 1).await?;
+            let is_served = sides[side].records.iter().any(|it| it.offset == offset);
+            if !is_served && sides[1 - side].last_stable_offset > offset {
+                return None;
+            }
             let (count, node) = (found.len(), [context.node_id, peer][side]);
             let finding = format!(
                 "differs from its replica on node {peer} in {count} records: only node {node} serves the one at offset {offset}"
@@ -100,11 +107,16 @@ impl Pair<'_> {
         let by_key =
             cleanup.compact && !(cleanup.delete && held(self.context, self.partition.id).is_some());
         if by_key {
-            let (mut offset, end) = (0, self.partition.committed()?);
-            while offset < end
-                && let next = self.step(&mut comparison, offset, STEP_BYTES).await?
-                && next > offset
-            {
+            let first = self.read(0, 1).await?;
+            let (mut offset, end) =
+                (0, first[0].last_stable_offset.max(first[1].last_stable_offset));
+            while offset < end {
+                let next = self.step(&mut comparison, offset, STEP_BYTES).await?;
+                if next <= offset {
+                    let now = self.read(offset, 1).await?;
+                    return blocked_side(&first, &now)
+                        .map(|side| [(now[side].last_stable_offset, 1 - side)].into());
+                }
                 offset = next;
             }
         } else {
@@ -117,6 +129,11 @@ impl Pair<'_> {
         Some(comparison.differences(by_key))
     }
 
+    async fn read(&mut self, offset: Offset, max_bytes: u32) -> Option<[HashRecordsResponse; 2]> {
+        let own = hashes::read(self.partition, offset, max_bytes).await?;
+        Some([own, self.copies.hashes(self.peer, offset, max_bytes).await?])
+    }
+
     /// Compares some records, waits for the rate limit, and returns the next offset.
     async fn step(
         &mut self,
@@ -125,8 +142,7 @@ impl Pair<'_> {
         max_bytes: u32,
     ) -> Option<Offset> {
         let started = Instant::now();
-        let mut own = hashes::read(self.partition, offset, max_bytes).await?;
-        let mut other = self.copies.hashes(self.peer, offset, max_bytes).await?;
+        let [mut own, mut other] = self.read(offset, max_bytes).await?;
         let shared = own.start_offset.max(other.start_offset)..own.end_offset.min(other.end_offset);
         for side in [&mut own, &mut other] {
             side.records.retain(|record| shared.contains(&record.offset));

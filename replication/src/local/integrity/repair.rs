@@ -13,7 +13,7 @@ use bytes::Bytes;
 use ottla_commitlog::format::batch_headers;
 use ottla_commitlog::{Log, LogError, Repair, Salvaged};
 use ottla_host::blocking;
-use ottla_metadata::records::{FeatureLevel, MAX_HOLES};
+use ottla_metadata::records::{FeatureLevel, LossKind, MAX_HOLES};
 use ottla_proto::internal::v1::ReadReplicaResponse;
 use ottla_proto::{NodeId, Offset, PartitionId};
 use parking_lot::Mutex;
@@ -78,6 +78,9 @@ pub(super) async fn run(context: &Context) {
                 holes: Vec::new(),
                 has_given_up: false,
             };
+            if let Err(error) = job().set_aside_given_up().await {
+                tracing::warn!(partition = %partition.id, %error, "failed to set lost records aside; will retry");
+            }
             let mut holes = Vec::new();
             for damage in log.damage() {
                 let key = (partition.id, damage.offset, damage.diverges_at);
@@ -136,8 +139,9 @@ impl Job<'_> {
         let sources = self.copies.sources();
         let holes = last.as_ref().map(|retry| retry.holes.clone()).unwrap_or_default();
         let missing = holes.first().map(|hole| hole.start);
-        let is_accepted =
-            missing.is_some_and(|at| self.accepted(at).iter().any(|it| it.contains(&at)));
+        let is_accepted = holes.first().is_some_and(|hole| {
+            self.accepted().iter().any(|it| it.contains(&hole.start) && hole.end <= it.end)
+        });
         if !is_accepted
             && last.as_ref().is_some_and(|retry| !retry.is_due(&sources, Instant::now()))
         {
@@ -230,11 +234,15 @@ impl Job<'_> {
     async fn repair(&mut self, offset: Offset) -> Result<(), RepairError> {
         let log = Arc::clone(self.log);
         let repair = Arc::new(Mutex::new(on_disk(move || log.start_repair(offset)).await?));
+        let (accepted, offsets) = (self.accepted(), repair.lock().remaining().unwrap_or_default());
+        self.has_given_up =
+            accepted.iter().any(|it| it.start < offsets.end && offsets.start < it.end);
+        repair.lock().exclude(accepted.clone());
         while !self.context.stop.is_cancelled() {
             let Some(wanted) = repair.lock().remaining() else { break };
             let shared = Arc::clone(&repair);
             if on_disk(move || shared.lock().copy_local()).await? == 0 {
-                self.copy_remote(&repair, wanted).await?;
+                self.copy_remote(&repair, wanted, &accepted).await?;
             }
         }
         if let Some(hole) = self.holes.first() {
@@ -249,12 +257,14 @@ impl Job<'_> {
         &mut self,
         repair: &Arc<Mutex<Repair>>,
         wanted: Range<Offset>,
+        accepted: &[Range<Offset>],
     ) -> Result<(), RepairError> {
         let mut evidence = Evidence {
             missing: wanted.clone(),
             uploaded_to: self.uploaded_to(),
             is_outdated: repair.lock().is_outdated(),
-            accepted: self.accepted(wanted.start),
+            accepted: accepted.to_vec(),
+            is_follower: self.partition.leading().is_none(),
             ..Default::default()
         };
         let mut silent = self.witnesses();
@@ -277,6 +287,8 @@ impl Job<'_> {
             Ok(Salvaged::HoleUntil(next)) => next,
             _ => wanted.end,
         };
+        let shared = Arc::clone(repair);
+        evidence.min_hole_end = on_disk(move || shared.lock().min_hole_end()).await.unwrap_or(0);
         let end = match without_copy(&evidence) {
             Action::Wait => return Err(RepairError::NoResponse),
             Action::DeleteBefore(start) => {
@@ -286,10 +298,7 @@ impl Job<'_> {
                 repair.lock().accept_outdated();
                 return Ok(());
             }
-            Action::GiveUp(end) => {
-                self.has_given_up = true;
-                end
-            }
+            Action::GiveUp(end) => end,
             // The rewrite continues only to find the other holes, which the operator must see too.
             Action::Report(end) => {
                 if self.holes.last().is_none_or(|last| last.end < end) {
@@ -300,7 +309,7 @@ impl Job<'_> {
         };
         let repair = Arc::clone(repair);
         let has_advanced =
-            self.holes.len() < MAX_HOLES && on_disk(move || repair.lock().give_up(end)).await? > 0;
+            self.holes.len() < MAX_HOLES && on_disk(move || repair.lock().give_up(end)).await?;
         has_advanced
             .then_some(())
             .ok_or(RepairError::NoCopy(self.holes.first().unwrap_or(&wanted).start))
@@ -337,12 +346,23 @@ impl Job<'_> {
         Ok(on_disk(move || repair.lock().append(&batches, is_in_sync)).await? > 0)
     }
 
-    /// The holes that an operator has accepted since the record at `offset` was written.
-    fn accepted(&self, offset: Offset) -> Vec<Range<Offset>> {
-        let since = self.log.epoch_of(offset);
-        since
-            .map(|epoch| self.context.image().losses.holes(self.partition.id, epoch))
-            .unwrap_or_default()
+    /// The holes that an operator has accepted since their offsets were last written.
+    fn accepted(&self) -> Vec<Range<Offset>> {
+        let (image, start) = (self.context.image(), self.log.bounds().start);
+        let holes = image.losses.of(self.partition.id, LossKind::Hole).filter(|it| {
+            it.end > start
+                && self.log.epoch_of(it.start.max(start)).is_some_and(|epoch| epoch <= it.epoch)
+        });
+        holes.map(|it| it.start..it.end).collect()
+    }
+
+    async fn set_aside_given_up(&self) -> Result<(), RepairError> {
+        let holes = self.accepted();
+        if holes.is_empty() {
+            return Ok(());
+        }
+        let (log, now_ms) = (Arc::clone(self.log), self.context.cluster.clock().now_ms());
+        on_disk(move || log.set_aside_given_up(&holes, now_ms)).await
     }
 
     fn uploaded_to(&self) -> Offset {

@@ -34,18 +34,21 @@ fn hash(
     let headers = batch_headers(&batches).collect::<Result<Vec<_>, _>>()?;
     let end_offset = headers.last().map_or(start_offset, |(header, _)| header.next_offset());
     let (aborted, mut records) = (log.aborted_transactions(start_offset, end_offset)?, Vec::new());
+    let response = |records, end_offset| HashRecordsResponse {
+        records,
+        start_offset,
+        end_offset,
+        last_stable_offset: stable,
+        high_watermark: committed,
+    };
     for (header, range) in headers {
-        if header.is_control() || aborted.iter().any(|it| it.covers(&header)) {
+        if header.is_control() || aborted.iter().any(|it| it.contains(&header)) {
             continue;
         }
         for record in decode_records(&batches.slice(range)) {
             let record = record?;
             if records.len() == MAX_RECORDS {
-                return Ok(HashRecordsResponse {
-                    records,
-                    start_offset,
-                    end_offset: record.offset,
-                });
+                return Ok(response(records, record.offset));
             }
             let [key, value] =
                 [record.key, record.value].map(|it| it.as_deref().map(XxHash3_64::oneshot));
@@ -56,5 +59,5 @@ fn hash(
             }));
         }
     }
-    Ok(HashRecordsResponse { records, start_offset, end_offset })
+    Ok(response(records, end_offset))
 }

@@ -123,7 +123,7 @@ impl Transactions {
             && self
                 .aborted
                 .get(&header.producer_id)
-                .is_some_and(|all| all.iter().any(|txn| txn.covers(header)))
+                .is_some_and(|all| all.iter().any(|txn| txn.contains(header)))
     }
 }
 

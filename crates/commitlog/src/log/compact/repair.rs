@@ -1,19 +1,20 @@
 //! Rewrites a damaged segment from its readable batches and another copy of the rest. The result
 //! replaces the segment as a compacted one does, so nothing is removed before it is complete.
 
+mod give_up;
+
 use super::files::{cleaned_path, remove_unfinished, temporary_path};
 use super::follow::part_of_placeholder;
 use super::rewrite::Rewritten;
 use crate::LogError;
-use crate::format::{
-    BatchHeader, Placeholder, TimestampType, batch_headers, check_batch, encode_placeholder,
-};
+use crate::format::{BatchHeader, batch_headers, check_batch};
 use crate::log::epochs::Epochs;
 use crate::log::holes::Salvaged;
 use crate::log::segment::Segment;
 use crate::log::snapshots::Restored;
 use crate::log::walk::{HEADERS_CHUNK_BYTES, SCAN_CHUNK_BYTES};
 use crate::log::{Log, MAX_SEGMENT_BYTES, Slot, snapshots};
+use crate::producers::{AbortedTxn, Producers};
 use crate::vfs::VfsFile as _;
 use crate::vfs::create_dir_durably;
 use bytes::Bytes;
@@ -38,6 +39,8 @@ pub struct Repair {
     split_offset: Offset,
     contradicts_epochs: bool,
     purged_to: Offset,
+    /// The offsets whose loss is accepted.
+    holes: Vec<Range<Offset>>,
 }
 
 impl Log {
@@ -82,6 +85,7 @@ impl Log {
             split_offset,
             contradicts_epochs: false,
             purged_to: 0,
+            holes: Vec::new(),
         })
     }
 
@@ -179,33 +183,6 @@ impl Repair {
         self.purged_to = self.purged_to.max(horizon);
     }
 
-    /// Replaces the next offsets below `end` by a placeholder, as far as they have one leader epoch.
-    /// Returns its size: 0 if that epoch is unknown.
-    ///
-    /// # Errors
-    /// As [`append`](Self::append).
-    pub fn give_up(&mut self, end: Offset) -> Result<u64, LogError> {
-        let base_offset = self.remaining.start;
-        let Some(epoch) = self.log.epoch_of(base_offset).and_then(|it| self.log.end_of_epoch(it))
-        else {
-            return Ok(0);
-        };
-        let placeholder = Placeholder {
-            base_offset,
-            last_offset: end
-                .min(epoch.end_offset)
-                .clamp(base_offset + 1, base_offset + i32::MAX as u64)
-                - 1,
-            leader_epoch: epoch.epoch,
-            max_timestamp_ms: 0,
-            timestamp_type: TimestampType::CreateTime,
-            producer: None,
-            transactional: false,
-            control: false,
-        };
-        self.append(&encode_placeholder(&placeholder).freeze(), false)
-    }
-
     /// Appends as many of `batches` as are valid and continue the segment, and returns their size.
     /// An offset and a leader epoch identify a record, so any replica can be the source. One that
     /// `is_authoritative` overrules this log's leader epochs.
@@ -221,7 +198,10 @@ impl Repair {
             if header.next_offset() <= wanted.start {
                 continue;
             }
-            if header.base_offset > wanted.start || check_batch(&batch).is_err() {
+            if header.base_offset > wanted.start
+                || check_batch(&batch).is_err()
+                || give_up::is_given_up(&header, &self.holes)
+            {
                 break;
             }
             // The log can start within a batch, and replicas merge placeholders differently.
@@ -257,17 +237,14 @@ impl Repair {
     /// `DiskFull`, `Io`, `Offline`; `Corrupt` for other damage.
     pub fn finish(self) -> Result<bool, LogError> {
         let (log, segment, end) = (&self.log, &self.new.segment, self.remaining.start);
-        let (vfs, base, interval) = (log.vfs(), segment.base, log.config().index_interval_bytes);
+        let (vfs, base) = (log.vfs(), segment.base);
         segment.file.sync_data().map_err(|error| LogError::io("fdatasync", &self.path, error))?;
-        let slots = log.state.read().slots.clone();
-        let start = log.bounds().start;
-        let Restored { mut producers, is_partial, .. } =
-            snapshots::state_at(vfs, &log.dir, &slots, start, base, interval)?;
-        if is_partial {
+        self.replay(&mut |aborted| segment.aborted.lock().note(aborted))?;
+        // Later snapshots and indexes may describe the batches that were replaced.
+        let has_hole = self.holes.iter().any(|hole| hole.start < end && base < hole.end);
+        if has_hole && log.state.read().producers.has_seen_transactions() {
             log.lose_producers();
         }
-        let mut note = |aborted| segment.aborted.lock().note(aborted);
-        snapshots::replay(vfs, &self.new, start, base..end, interval, &mut producers, &mut note)?;
 
         let _cleaning = log.cleaning.lock();
         if self.remaining().is_some() || !self.prepare_swap()? {
@@ -291,6 +268,28 @@ impl Repair {
             log.rebuild_epochs()?;
         }
         Ok(true)
+    }
+
+    /// Returns the producer state after the batches that were appended so far.
+    fn replay(&self, note: &mut impl FnMut(AbortedTxn)) -> Result<Producers, LogError> {
+        let (log, base) = (&self.log, self.new.segment.base);
+        let (start, interval) = (log.bounds().start, log.config().index_interval_bytes);
+        let slots = log.state.read().slots.clone();
+        let Restored { mut producers, is_partial, .. } =
+            snapshots::state_at(log.vfs(), &log.dir, &slots, start, base, interval)?;
+        if is_partial {
+            log.lose_producers();
+        }
+        snapshots::replay(
+            log.vfs(),
+            &self.new,
+            start,
+            base..self.remaining.start,
+            interval,
+            &mut producers,
+            note,
+        )?;
+        Ok(producers)
     }
 
     /// Gives the offsets that did not fit an empty segment, which is repaired next.

@@ -27,6 +27,7 @@ mod begin;
 mod end;
 mod error;
 mod invariants;
+mod losses;
 mod outcome;
 mod producer;
 mod records;

@@ -380,14 +380,16 @@ class AcceptLossRequest(_message.Message):
     def __init__(self, accept: _Optional[_Iterable[_Union[PartitionLoss, _Mapping]]] = ...) -> None: ...
 
 class AcceptLossResponse(_message.Message):
-    __slots__ = ("header", "accepted", "pending")
+    __slots__ = ("header", "accepted", "pending", "earlier")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     ACCEPTED_FIELD_NUMBER: _ClassVar[int]
     PENDING_FIELD_NUMBER: _ClassVar[int]
+    EARLIER_FIELD_NUMBER: _ClassVar[int]
     header: _types_pb2.ResponseHeader
     accepted: _containers.RepeatedCompositeFieldContainer[PartitionLoss]
     pending: _containers.RepeatedCompositeFieldContainer[PartitionLoss]
-    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., accepted: _Optional[_Iterable[_Union[PartitionLoss, _Mapping]]] = ..., pending: _Optional[_Iterable[_Union[PartitionLoss, _Mapping]]] = ...) -> None: ...
+    earlier: _containers.RepeatedCompositeFieldContainer[PartitionLoss]
+    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., accepted: _Optional[_Iterable[_Union[PartitionLoss, _Mapping]]] = ..., pending: _Optional[_Iterable[_Union[PartitionLoss, _Mapping]]] = ..., earlier: _Optional[_Iterable[_Union[PartitionLoss, _Mapping]]] = ...) -> None: ...
 
 class PartitionLoss(_message.Message):
     __slots__ = ("topic", "partition", "leader_epoch", "start_offset", "end_offset", "is_tail", "absent_nodes")
