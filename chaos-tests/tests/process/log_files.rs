@@ -146,8 +146,9 @@ async fn verify_says_whether_the_journal_restores_a_torn_segment() -> anyhow::Re
     // The second frame starts after the first one's header and records.
     let mut journal = fs::read(dir.join("journal-0"))?;
     let second = 16 + u32::from_be_bytes(journal[12..16].try_into()?) as usize;
-    journal[second] ^= 1;
+    // A single bit would be corrected.
+    journal[second] ^= 0b11;
     fs::write(dir.join("journal-0"), journal)?;
-    assert!(outcomes(&dir)?[0].contains("skips all earlier frames"));
+    assert!(outcomes(&dir)?[0].contains("skips this frame"));
     Ok(())
 }

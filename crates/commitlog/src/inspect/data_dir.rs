@@ -63,8 +63,7 @@ fn check_journal(dir: &Path, problems: &mut Problems) {
             let mut replay = "restored by the next start";
             if let Some(path) = unapplied.corrupt {
                 replay = "restored or set aside by the next start";
-                let outcome =
-                    "the next start skips all earlier frames: this replica may lose their records";
+                let outcome = "the next start skips this frame: this replica may lose its records";
                 problems.add(&path, 0, Severity::Damage, "a frame is corrupt", outcome);
             }
             for (path, position) in unapplied.segments {

@@ -18,10 +18,9 @@ use bytes::Bytes;
 use ottla_proto::{LeaderEpoch, Offset};
 use std::path::{Path, PathBuf};
 
-const CUT: &str = "an unclean start truncates the log here";
+const CUT: &str = "an unclean start truncates the log here, unless it can keep later batches";
 const READS_FAIL: &str = "reads at this position fail; startup does not check it";
-const ONLY_CHECKED: &str =
-    "a start that checks the log truncates it here; until then reads of it fail";
+const ONLY_CHECKED: &str = "reads of it fail until it is repaired; if no intact batch follows, a start may truncate the log here";
 const REBUILT: &str = "rebuilt from the batches at the next start";
 const SPARE: &str = "used only if newer ones are unusable; deleted with its segment";
 
