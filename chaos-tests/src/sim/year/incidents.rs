@@ -288,9 +288,11 @@ impl Year {
             _ => fault.links(node, &Vec::from_iter(1..=self.machines.count)),
         };
         if at_boot {
-            // The controller appends an entry about this that no other node has.
-            self.machines.kill(&others).await;
-            sleep(Duration::from_millis(300)).await;
+            // The controller appends an entry about the last of them that no other node has.
+            for other in &others {
+                self.machines.kill(&[*other]).await;
+                sleep(Duration::from_millis(300)).await;
+            }
             self.machines.kill(&[node]).await;
         } else {
             self.machines.kill(&[node]).await;
@@ -302,9 +304,12 @@ impl Year {
         );
         self.machines.start(&self.machines.shuffled()).await;
         sleep(DETECTION_TIME).await;
+        // If both ends of one bad link boot together, either is the half-connected node.
+        let is_either = at_boot && matches!(fault, PairBlocked | PairCut);
+        let topics = Vec::from_iter(DURABLE.into_iter().filter(|it| !is_either || *it != PLAIN));
         let until = Instant::now() + Duration::from_secs(4);
         while Instant::now() < until {
-            let written = timeout(Duration::from_secs(5), self.workload.write(&DURABLE)).await;
+            let written = timeout(Duration::from_secs(5), self.workload.write(&topics)).await;
             written.with_context(|| format!("{fault:?} of node {node} stops writes"))??;
             sleep(Duration::from_secs(1)).await;
         }
