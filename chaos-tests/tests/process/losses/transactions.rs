@@ -4,7 +4,7 @@ use super::holes::{
     SEGMENT, accept_loss, accept_losses, cluster_with_records, crash, damage, flip,
 };
 use super::*;
-use ottla_client::Transaction;
+use ottla_client::{Consumer, Transaction};
 use ottla_commitlog::format::batch_headers;
 use ottla_proto::TRANSACTIONS_TOPIC;
 use std::path::Path;
@@ -114,4 +114,29 @@ async fn a_transaction_that_its_coordinator_has_lost_is_aborted() -> anyhow::Res
     accept_losses(&cluster, 1).await?;
     begin(&new, 10..11).await?.commit().await?;
     until_visible(&cluster, 0..11).await
+}
+
+#[tokio::test]
+async fn offsets_of_a_transaction_that_its_coordinator_has_lost_do_not_block_the_group()
+-> anyhow::Result<()> {
+    let mut cluster = cluster_with_records(1).await?;
+    let (client, state) = (client(&cluster).await?, log_dirs(&cluster, TRANSACTIONS_TOPIC).await?);
+    let consumer = Consumer::builder(&client)
+        .group("audit")
+        .subscribe([TOPIC])
+        .manual_commit()
+        .build()
+        .await?;
+    consumer.next_record().await?.context("a record")?;
+    let producer = transactional(&client, "writer");
+    let open = producer.begin().await?;
+    open.send_offsets(&consumer).await?;
+    consumer.close().await?;
+    crash(&mut cluster, &[1]).await?;
+    garble(&state[0].join(SEGMENT), 1)?;
+    start(&mut cluster, &[1])?;
+    accept_losses(&cluster, 1).await?;
+    assert_eq!(consume(&cluster, &["--group=audit", "--max=10"])?, values(0..10));
+    ensure!(cluster.nodes()[0].log()?.contains("aborting a transaction that no coordinator knows"));
+    Ok(())
 }

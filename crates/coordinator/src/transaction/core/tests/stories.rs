@@ -236,3 +236,37 @@ fn a_transaction_that_started_in_the_future_is_aborted() {
     story.pass(Duration::ZERO);
     assert_eq!(story.end(producer, true, true), Err(E::TimedOut));
 }
+
+#[test]
+fn a_loss_aborts_only_the_transactions_that_it_may_have_hit() {
+    for (lost, lost_at_ms, aborts) in [(1, 1000, true), (1, 999, false), (2, 1000, false)] {
+        let mut story = Story::begin();
+        let writer = story.init(None).expect("begins").expect("nothing is open");
+        story.add(writer).expect("begins a transaction");
+        let loss = |id| (id == partition(lost)).then_some(lost_at_ms);
+        story.write(story.transactions.abort_after_losses(loss, 2000).pop());
+        assert_eq!(story.end(writer, true, true).err(), aborts.then_some(E::TimedOut));
+    }
+}
+
+#[test]
+fn after_a_loss_of_coordinator_state_no_producer_id_is_used_again() {
+    // Without an epoch of its own, a commit marker could end a later transaction that was lost.
+    for (bumps, outcome) in
+        [(None, Outcome::Timeout), (Some(false), Outcome::Timeout), (Some(true), Outcome::Commit)]
+    {
+        let mut story = Story::begin();
+        let old = story.init(None).expect("begins").expect("nothing is open");
+        story.add(old).expect("begins a transaction");
+        let old = bumps.map_or(old, |bumps| story.end(old, true, bumps).expect("commits"));
+        assert_eq!(story.transactions.retire_producers(999, 2000), [], "it is newer than the loss");
+
+        story.now_ms = 2000;
+        story.write(story.transactions.retire_producers(1000, 2000).pop());
+        assert_eq!(story.transactions.retire_producers(1000, 2000), [], "it is retired once");
+        assert_eq!(story.complete().map(|marker| marker.id), Some(old.id));
+        assert_eq!(*story.state(), State::Complete(outcome));
+        story.add(old).expect_err("it is fenced");
+        assert_ne!(story.init(Some(old)).expect("continues").expect("nothing is open").id, old.id);
+    }
+}
