@@ -268,6 +268,14 @@ groups:
           summary: "{{ $labels.instance }} has a disk that hangs or is very slow"
           runbook: docs/runbooks.md#ottladiskstalled
 
+      - alert: OttlaDiskSaturated
+        expr: sum by (instance) (ottla_health_conditions{alert="OttlaDiskSaturated"}) > 0
+        for: 15m
+        labels: {severity: warn}
+        annotations:
+          summary: "{{ $labels.instance }} has a disk that limits writes"
+          runbook: docs/runbooks.md#ottladisksaturated
+
       - alert: OttlaCommitsStalled
         expr: sum by (instance) (ottla_health_conditions{alert="OttlaCommitsStalled"}) > 0
         for: 1m

@@ -435,6 +435,7 @@ tests:
       - {series: 'ottla_health_conditions{instance="n", condition="NODE_SIDELINED", alert="OttlaNodeNotReady"}', values: '0x19 1x20'}
       - {series: 'ottla_health_conditions{instance="n", condition="LINK_DOWN", alert="OttlaLinkDown"}', values: '0x19 1x20'}
       - {series: 'ottla_health_conditions{instance="n", condition="DISK_STALLED", alert="OttlaDiskStalled"}', values: '0x19 1x20'}
+      - {series: 'ottla_health_conditions{instance="n", condition="DISK_SATURATED", alert="OttlaDiskSaturated"}', values: '0x19 1x20'}
       - {series: 'ottla_health_conditions{instance="n", condition="COMMITS_STALLED", alert="OttlaCommitsStalled"}', values: '0x19 1x20'}
       - {series: 'ottla_health_conditions{instance="n", condition="COORDINATOR_STUCK", alert="OttlaCoordinatorStuck"}', values: '0x19 1x20'}
       - {series: 'ottla_health_conditions{instance="n", condition="MISCONFIGURED", alert="OttlaMisconfigured"}', values: '0x19 1x20'}
@@ -463,6 +464,14 @@ tests:
             exp_annotations:
               summary: "n has a disk that hangs or is very slow"
               runbook: docs/runbooks.md#ottladiskstalled
+      - {eval_time: 34m, alertname: OttlaDiskSaturated, exp_alerts: []}
+      - eval_time: 36m
+        alertname: OttlaDiskSaturated
+        exp_alerts:
+          - exp_labels: {severity: warn, instance: "n"}
+            exp_annotations:
+              summary: "n has a disk that limits writes"
+              runbook: docs/runbooks.md#ottladisksaturated
       - {eval_time: 20m, alertname: OttlaCommitsStalled, exp_alerts: []}
       - eval_time: 22m
         alertname: OttlaCommitsStalled

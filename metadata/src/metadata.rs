@@ -78,7 +78,7 @@ impl Metadata {
                 },
                 error => error.into(),
             })?;
-            let raft_thread = DedicatedRuntime::new("raft")?;
+            let raft_thread = DedicatedRuntime::new("raft", 1)?;
             let context = Context::new(options, storage, raft_thread);
             Ok(Self { context: Arc::new(context) })
         })

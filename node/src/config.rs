@@ -280,8 +280,16 @@ pub struct NodeConfig {
     pub disk_refuse_free_bytes: u64,
     /// Memory for the newest records, which are then read without the disk. 0: none.
     pub hot_tail_bytes: u32,
-    /// Size of the write-ahead journal in each data directory. 0: none.
+    /// Limit for the write-ahead journal of each data directory. 0: none.
     pub journal_bytes: u64,
+    /// A directory on another volume for the journals.
+    pub journal_dir: Option<PathBuf>,
+    /// What a recovery may have to read of all logs together.
+    pub recovery_bytes: u64,
+    /// Logs that are compacted concurrently.
+    pub log_cleaner_threads: u32,
+    /// The rate that a follower which catches up gets even on a link that seems congested.
+    pub catch_up_min_bytes_per_second: u64,
     /// How long a stopping node tries to hand its leaderships over.
     pub shutdown_timeout_ms: u64,
     /// Every option with a value, as text, and where it was set.

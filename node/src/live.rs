@@ -67,6 +67,9 @@ impl InForce {
                 .disk_refuse_free_bytes
                 .unwrap_or(config.disk_refuse_free_bytes),
             journal_bytes: config.journal_bytes,
+            recovery_bytes: config.recovery_bytes,
+            cleaner_threads: config.log_cleaner_threads as usize,
+            catch_up_min_bytes_per_second: config.catch_up_min_bytes_per_second,
             disk_timeout: ms(set.disk_timeout_ms, config.disk_timeout_ms),
             deletion_grace: ms(set.deletion_grace_ms, config.deletion_grace_ms),
             election_wait: ms(set.election_wait_ms, config.election_wait_ms),

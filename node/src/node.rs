@@ -92,7 +92,8 @@ impl Node {
             (Arc::clone(&network), certificates.to_nodes(&config, network));
         let bucket = tiering::open(&config, object_store)?;
         let tracing = spans::exporter(&config)?;
-        storage::allow_many_files();
+        let open_segments = storage::allow_many_files();
+        let journal_dir = storage::journal_dir(&config, &*disk)?;
         config
             .data_dirs()
             .iter()
@@ -111,7 +112,9 @@ impl Node {
         );
         config.open_ports().iter().for_each(|open| warn!("{open}: see docs/security.md"));
         config.warnings().iter().for_each(|warning| warn!("{warning}"));
+        storage::check_file_systems(&config);
         let shared = Shared::new(disk);
+        shared.set_open_files(open_segments);
         let advertised = config.advertised();
         let named = config.listeners().into_iter().filter(|listener| !listener.is_default());
         let dir = MetadataDir {
@@ -162,6 +165,7 @@ impl Node {
             remote: bucket.clone().map(|bucket| {
                 Arc::new(Reader { bucket, metadata: metadata.clone() }) as Arc<dyn RemoteStorage>
             }),
+            journal_dir,
             clean_start: previous_broker_epoch.is_some(),
             limits: in_force.limits,
         });
@@ -190,6 +194,7 @@ impl Node {
             groups: broker::group_options(&config),
             transactions: TransactionOptions { max_timeout_ms, ..TransactionOptions::default() },
             max_lag_partitions: config.max_lag_partitions as usize,
+            decompression_jobs: config.decompression_jobs(ottla_host::cpus()),
             fetch_session_bytes: config.fetch_session_bytes(),
         }));
         let broker = Arc::clone(&runtime.broker);

@@ -9,7 +9,7 @@ use crate::{storage, tiering};
 use anyhow::Context as _;
 use ottla_commitlog::data_dir::{DataDir, set_aside};
 use ottla_commitlog::inspect::JournaledVfs;
-use ottla_commitlog::{DEFAULT_JOURNAL_BYTES, Journal};
+use ottla_commitlog::{Journal, JournalOptions};
 use ottla_host::{Network as _, Tcp};
 use ottla_metadata::image::Image;
 use ottla_metadata::recovery::LogSummary;
@@ -77,7 +77,7 @@ impl StoppedNode {
                 Journal::open(
                     &self.metadata.shared,
                     dir.path(),
-                    DEFAULT_JOURNAL_BYTES,
+                    JournalOptions::default(),
                     ottla_host::wall_clock_ms(),
                 )?;
             }

@@ -1,10 +1,10 @@
 //! The data directories of a node: formatted once for one cluster and node, and refused if
 //! they belong to another.
 
-use crate::config::NodeConfig;
+use crate::config::{ConfigError, NodeConfig};
 use ottla_commitlog::Shared;
 use ottla_commitlog::data_dir::{DataDirError, DataDirs, Owner};
-use ottla_commitlog::vfs::RealVfs;
+use ottla_commitlog::vfs::{RealVfs, Vfs, create_dir_durably};
 use ottla_metadata::MetadataDir;
 use ottla_proto::NodeId;
 use rustix::fs::Mode;
@@ -14,9 +14,11 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Open files that a node should be allowed: each partition needs one per segment, and
-/// connections and the node's own files a few hundred.
+/// Open files that a node should be allowed: each replica and each connection needs one.
 const WANTED_FILES: u64 = 65_536;
+
+/// Sealed segments that stay open, unless that is more than an eighth of the limit.
+const MAX_OPEN_SEGMENTS: u64 = 512;
 
 /// Formats the configured data directories that are blank, for the configured cluster and
 /// node. Returns them. The others are not changed.
@@ -79,8 +81,9 @@ fn restrict(dir: &Path, bits: u32) {
 }
 
 /// Raises the limit of open files to the system's maximum, and warns if that is low. Most
-/// systems start with 1024, which a thousand partitions use up.
-pub(crate) fn allow_many_files() {
+/// systems start with 1024, which a thousand partitions use up. Returns how many sealed segments may
+/// stay open.
+pub(crate) fn allow_many_files() -> usize {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     // `None` is no limit.
     if current != maximum
@@ -88,15 +91,48 @@ pub(crate) fn allow_many_files() {
     {
         tracing::warn!(%error, "failed to raise the open file limit");
     }
-    if let Some(files) = getrlimit(Resource::Nofile).current
-        && files < WANTED_FILES
-    {
+    let files = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    if files < WANTED_FILES {
         tracing::warn!(
             files,
             wanted = WANTED_FILES,
-            "the open file limit is low: each partition needs about one file; raise the hard \
+            "the open file limit is low: each replica and connection needs one; raise the hard \
              limit (LimitNOFILE in systemd, --ulimit nofile for a container)"
         );
+    }
+    MAX_OPEN_SEGMENTS.min(files / 8) as usize
+}
+
+/// The absolute path of `journal_dir`, which is created if it is missing.
+pub(crate) fn journal_dir(
+    config: &NodeConfig,
+    vfs: &dyn Vfs,
+) -> Result<Option<PathBuf>, ConfigError> {
+    let Some(dir) = &config.journal_dir else { return Ok(None) };
+    let prepared = std::path::absolute(dir).and_then(|dir| {
+        let probe = dir.join(format!("probe-{}", config.node_id));
+        let written = create_dir_durably(vfs, &dir)
+            .and_then(|()| vfs.create(&probe))
+            .and_then(|_| vfs.remove_file(&probe));
+        match written {
+            // Replay frees the space of the journal.
+            Err(error) if !ottla_commitlog::lacks_room(&error) => Err(error),
+            _ => Ok(Some(dir)),
+        }
+    });
+    prepared.map_err(|error| {
+        ConfigError::invalid("journal_dir", format!("cannot write to {}: {error}", dir.display()))
+    })
+}
+
+/// Copy-on-write file systems do not reserve space, and multiply small writes.
+pub(crate) fn check_file_systems(config: &NodeConfig) {
+    /// The magic numbers of ext4 and XFS in statfs(2).
+    const RECOMMENDED: [i128; 2] = [0xef53, 0x5846_5342];
+    for dir in config.data_dirs().iter().chain(&config.journal_dir).filter(|_| !config.dev) {
+        if rustix::fs::statfs(dir).is_ok_and(|it| !RECOMMENDED.contains(&it.f_type.into())) {
+            tracing::warn!(dir = %dir.display(), "the file system is neither ext4 nor XFS: see docs/sizing.md#file-systems");
+        }
     }
 }
 

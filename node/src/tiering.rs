@@ -38,6 +38,7 @@ pub(crate) fn open(
         keys: config.remote_encryption_keys.clone(),
         cache_bytes: config.remote_cache_bytes as usize,
         object_bytes: config.remote_object_bytes,
+        upload_buffer_bytes: config.upload_buffer_bytes(),
         max_requests: config.remote_max_requests as usize,
         download_bytes_per_second: config.remote_download_bytes_per_second,
         upload_bytes_per_second: config.remote_upload_bytes_per_second,

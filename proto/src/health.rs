@@ -86,6 +86,8 @@ conditions! {
         "start the partition's other replicas, and read the node's log";
     DISK_OFFLINE: Error, OttlaDiskOffline, "restart the node with a working disk";
     DISK_STALLED: Error, OttlaDiskStalled, "check `dmesg` and competing I/O; replace a failing disk";
+    DISK_SATURATED: Warning, OttlaDiskSaturated,
+        "raise the volume's bandwidth or IOPS, give the journal its own volume (journal_dir), or add nodes";
     DISK_FULL: Error, OttlaDiskRefusesWrites,
         "enlarge the disk, or delete records or topics (if that times out, restart the node); or stop the node, so that other replicas lead";
     DISK_LOW: Warning, OttlaDiskFillsUp, "lower the retention, move partitions or enlarge the disk";

@@ -55,7 +55,8 @@
 //! # The code
 //!
 //! [`core`] decides, as a function of state and event; `flow` which partition is sent next;
-//! `room` what a disk still takes. `local` carries out what they say, with an actor for each
+//! `room` what a disk still takes; `pacing` how its time is shared.
+//! `local` carries out what they say, with an actor for each
 //! partition. [`Replicas`] is the handle for the rest of the node.
 //!
 //! Not its job: leaders and ISRs (the controller in `ottla_metadata`), and files
@@ -69,6 +70,7 @@ mod flow;
 mod local;
 mod log_config;
 mod options;
+mod pacing;
 mod remote;
 mod replicas;
 mod room;
@@ -94,6 +96,7 @@ pub use local::serve::ReplicationRpc;
 pub use local::state::health::Integrity;
 pub use local::state::holds::{HoldReport, Needs};
 pub use local::state::opening::OpeningProgress;
+pub use local::state::pacer::{DiskActivity, Pacer};
 pub use local::state::partition::LocalPartition;
 pub use options::{Limits, ReplicasError, ReplicasOptions};
 pub use remote::{RemoteBatches, RemoteStorage, continues};

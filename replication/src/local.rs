@@ -44,9 +44,10 @@ pub(crate) mod watermarks;
 use crate::options::Limits;
 use crate::{Cluster, RemoteStorage};
 use ottla_commitlog::data_dir::DataDirs;
-use ottla_commitlog::{Journal, LogError, Shared};
+use ottla_commitlog::{Journal, JournalOptions, LogError, Shared};
 use ottla_host::{BlockingLimit, InlineIo, Network};
 use ottla_metadata::image::Image;
+use ottla_metadata::records::FeatureLevel;
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{
     ApiError, BrokerEpoch, Leader, LeaderEpoch, NodeId, PartitionId, is_internal_topic,
@@ -63,6 +64,7 @@ use state::journals::{GroupCommit, Journals};
 use state::leaving::Leaving;
 use state::opening::Opening;
 use state::outbox::Outboxes;
+use state::pacer::Pacer;
 use state::partition::Partition;
 use state::reports::{IsrProposals, OfflineReports};
 use state::session::Sessions;
@@ -82,6 +84,9 @@ pub(crate) struct Context {
     pub(crate) node_id: NodeId,
     pub(crate) cluster_id: String,
     pub(crate) data_dirs: Arc<DataDirs>,
+    pub(crate) journal_dir: Option<std::path::PathBuf>,
+    /// One for each data directory.
+    pub(crate) pacers: Vec<Pacer>,
     /// Free space on their disks.
     pub(crate) disks: Disks,
     pub(crate) shared: Arc<Shared>,
@@ -143,9 +148,33 @@ impl Context {
     pub(crate) async fn journal(&self, directory: usize) -> Result<Arc<GroupCommit>, LogError> {
         let (shared, data_dirs) = (Arc::clone(&self.shared), Arc::clone(&self.data_dirs));
         let (bytes, now_ms) = (self.limits().journal_bytes, self.cluster.clock().now_ms());
-        let replay =
-            move || Journal::open(&shared, &data_dirs.statuses()[directory].path, bytes, now_ms);
-        self.journals.open(directory, replay, (&self.tasks, &self.stop)).await
+        let (root, level) =
+            (self.journal_dir.clone(), self.cluster.images().borrow().feature_level);
+        let replay = move || {
+            // An older release would not find the journal after a rollback.
+            let is_allowed = level >= FeatureLevel::LARGE_DISKS;
+            if root.is_some() && !is_allowed {
+                tracing::warn!("journal_dir is ignored until a restart at feature level 7");
+            }
+            let (root, dir) = (root.filter(|_| is_allowed), &data_dirs.statuses()[directory].path);
+            let space = shared.vfs().space(root.as_ref().unwrap_or(dir)).ok().flatten();
+            let bytes = crate::pacing::journal_bytes(
+                bytes,
+                space,
+                root.is_some().then(|| data_dirs.count() as u64),
+            );
+            let volume =
+                root.zip(data_dirs.id_of(directory)).map(|(root, id)| root.join(id.to_string()));
+            Journal::open(&shared, dir, JournalOptions { bytes, volume }, now_ms)
+        };
+        self.journals
+            .open(directory, replay, (&self.pacers[directory], &self.tasks, &self.stop))
+            .await
+    }
+
+    /// The pacer of a partition's data directory.
+    pub(crate) fn pacer(&self, partition: &Partition) -> &Pacer {
+        &self.pacers[partition.directory().unwrap_or(0)]
     }
 
     /// Takes a partition offline because its disk failed.

@@ -17,6 +17,8 @@ pub struct ReplicasOptions {
     pub cluster_id: String,
     /// The data directories that hold the partitions' logs.
     pub data_dirs: Arc<DataDirs>,
+    /// An absolute directory on another volume, which holds the journals of all data directories.
+    pub journal_dir: Option<std::path::PathBuf>,
     /// Resources that all logs of the node share, above all the file system.
     pub shared: Arc<Shared>,
     /// The network on which other nodes are reached.
@@ -51,6 +53,8 @@ pub struct Limits {
     pub catch_up_bytes_per_second: u64,
     /// The same for replicas that a reassignment adds. 0, as in Kafka.
     pub reassignment_bytes_per_second: u64,
+    /// What a connection may send to followers that catch up, even if it seems congested.
+    pub catch_up_min_bytes_per_second: u64,
     /// Interval of the check for syncs that are due by `flush.ms` or `flush.messages`. A
     /// second; Kafka's default never checks.
     pub flush_check: Duration,
@@ -62,7 +66,9 @@ pub struct Limits {
     /// Rate limit for the bytes that compaction reads and writes in a second. 64 MiB: a
     /// quarter of a slow disk, so that appends stay fast.
     pub cleaner_bytes_per_second: u64,
-    /// Memory for the keys of the running compaction, of which there is one at a time. If the
+    /// Logs that are compacted concurrently, each at that rate. Read at the start.
+    pub cleaner_threads: usize,
+    /// Memory for the keys of all running compactions. If the
     /// keys do not fit, the log takes several passes.
     pub cleaner_key_map_bytes: usize,
     /// Interval at which producers that were silent for a day are forgotten. Ten minutes, as
@@ -80,9 +86,11 @@ pub struct Limits {
     pub disk_check: Duration,
     /// How long a sync may take before its disk counts as hung; 0 disables the check.
     pub disk_timeout: Duration,
-    /// Size of the journal of each data directory; 0: logs sync their own segments. Read at the
+    /// Limit for the journal of each data directory; 0: logs sync their own segments. Read at the
     /// start.
     pub journal_bytes: u64,
+    /// What a recovery may have to read of all logs together.
+    pub recovery_bytes: u64,
     /// How long data that was set aside is kept.
     pub deletion_grace: Duration,
     /// How long after the start an election waits for absent replicas.
@@ -114,6 +122,9 @@ impl Default for Limits {
             disk_check: Duration::from_secs(1),
             disk_timeout: Duration::from_secs(5),
             journal_bytes: DEFAULT_JOURNAL_BYTES,
+            recovery_bytes: 768 * 1024 * 1024,
+            cleaner_threads: 1,
+            catch_up_min_bytes_per_second: 0,
             deletion_grace: Duration::from_hours(24),
             election_wait: Duration::from_secs(5),
             scrub_interval: Duration::from_hours(7 * 24),

@@ -27,6 +27,7 @@ use crate::local::serve::ReplicationRpc;
 use crate::local::state::holds::Needs;
 use crate::local::state::journals::Journals;
 use crate::local::state::opening::{Opening, OpeningProgress};
+use crate::local::state::pacer::Pacer;
 use crate::local::state::partition::{
     Admission, LocalPartition, Message, Partition, ProduceRequest,
 };
@@ -35,12 +36,13 @@ use crate::local::{Context, THREADS_PER_DIRECTORY, maintenance, manager, waterma
 use crate::local::{integrity, log_reports, stalls};
 use crate::log_config::key_space;
 use crate::options::{Limits, ReplicasError, ReplicasOptions};
+use crate::pacing::Priority;
 use bytes::Bytes;
 use confirm::Confirmations;
 use isolation::Found;
 use ottla_commitlog::format::{Record, ValidBatch, decode_records};
 use ottla_commitlog::{Log, LogError, MAX_APPEND_BYTES};
-use ottla_host::{BlockingLimit, InlineIo, blocking};
+use ottla_host::{BlockingLimit, InlineIo};
 use ottla_metadata::image::Image;
 use ottla_metadata::records::FeatureLevel;
 use ottla_proto::internal::v1::replication_service_server::ReplicationServiceServer;
@@ -101,6 +103,7 @@ impl Replicas {
             (limits.catch_up_bytes_per_second, limits.reassignment_bytes_per_second);
         let vfs = options.shared.vfs();
         let (disks, watch_disks) = Disks::look(vfs, &options.data_dirs, &limits);
+        let pacers = Vec::from_iter((0..options.data_dirs.count()).map(|_| Pacer::new(clock)));
         let context = Arc::new(Context {
             node_id: options.node_id,
             cluster_id: options.cluster_id,
@@ -116,6 +119,8 @@ impl Replicas {
                 .collect(),
             key_threads: (0..options.data_dirs.count()).map(|_| Default::default()).collect(),
             journals: Journals::new(options.data_dirs.count()),
+            pacers: pacers.clone(),
+            journal_dir: options.journal_dir,
             data_dirs: options.data_dirs,
             disks,
             shared: options.shared,
@@ -131,7 +136,7 @@ impl Replicas {
             images: watch::Sender::new(Arc::new(Image::default())),
             partitions: RwLock::default(),
             sessions: Default::default(),
-            traffics: Arc::new(Traffics::new(clock, catch_up, moving)),
+            traffics: Arc::new(Traffics::new(clock, catch_up, moving, pacers)),
             outboxes: Default::default(),
             has_follower_reads: Arc::default(),
             holds: RwLock::default(),
@@ -177,6 +182,12 @@ impl Replicas {
         self.limit_catch_up(limits.catch_up_bytes_per_second);
         self.limit_reassignment(limits.reassignment_bytes_per_second);
         self.context.limits.send_replace(limits);
+    }
+
+    /// For background work on a partition's log. `None` if the partition is not on this node.
+    #[must_use]
+    pub fn pacer(&self, id: PartitionId) -> Option<Pacer> {
+        self.context.partition(id).map(|it| self.context.pacer(&it).clone())
     }
 
     /// The scrubber's progress, repairs, and the problems that remain.
@@ -487,7 +498,7 @@ impl Replicas {
         let Some(log) = target.log().filter(|_| before.is_some()).map(Arc::clone) else {
             return Ok(None);
         };
-        let result = blocking(move || read(&log)).await;
+        let result = self.context.pacer(target).run(Priority::Backlog, move || read(&log)).await;
         if target.leading().map(|status| status.leader_epoch) != before {
             return Ok(None);
         }

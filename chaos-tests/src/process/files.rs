@@ -27,7 +27,7 @@ pub fn read_replica(
     let path = dir.partition_dir(PartitionId { topic: topic_id, index: partition });
     let shared = Shared::new(Arc::new(RealVfs));
     // A killed node has its last records only in the journal.
-    Journal::open(&shared, dir.path(), 0, 0)?;
+    Journal::open(&shared, dir.path(), Default::default(), 0)?;
     let (log, _) = Log::open(&shared, &path, LogConfig::default(), OpenMode::Recover)?;
     let bounds = log.bounds();
     let mut records = Vec::new();

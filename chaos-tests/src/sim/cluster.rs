@@ -235,7 +235,14 @@ fn config(
         ("log_retention_check_ms", "300".to_owned()),
         ("group_session_timeout_ms", timeouts.group_session_ms.to_string()),
     ];
-    let options = options.into_iter().chain(extra.iter().cloned());
+    // Nodes differ, so that each run covers both ways. Inside the data directory, the volume takes part
+    // in its damage and snapshots.
+    let volume = node
+        .is_multiple_of(2)
+        .then(|| ("journal_dir", format!("/proc/self/cwd/{}/volume", name(node))));
+    let frequent_points = (node % 4 >= 2).then(|| ("recovery_bytes", "65536".to_owned()));
+    let options =
+        options.into_iter().chain(volume).chain(frequent_points).chain(extra.iter().cloned());
     let options: Vec<_> = options.map(|(k, v)| (k.to_owned(), v)).collect();
     Ok(NodeConfig::load(None, &options)?)
 }

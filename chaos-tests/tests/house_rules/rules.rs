@@ -239,6 +239,7 @@ pub(crate) const LAYERS: Table = &[
         &[
             "core",
             "flow",
+            "pacing",
             "room",
             "cluster",
             "remote",

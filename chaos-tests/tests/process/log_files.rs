@@ -149,6 +149,6 @@ async fn verify_says_whether_the_journal_restores_a_torn_segment() -> anyhow::Re
     // A single bit would be corrected.
     journal[second] ^= 0b11;
     fs::write(dir.join("journal-0"), journal)?;
-    assert!(outcomes(&dir)?[0].contains("skips this frame"));
+    assert!(outcomes(&dir)?[0].contains("continues without its records"));
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 mod availability;
 mod holes;
+mod journal_volumes;
 mod old_replicas;
 mod snapshots;
 mod transactions;

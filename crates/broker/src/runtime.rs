@@ -49,6 +49,8 @@ pub struct BrokerOptions {
     pub groups: GroupOptions,
     pub transactions: TransactionOptions,
     pub max_lag_partitions: usize,
+    /// How many batches are decompressed or recompressed concurrently.
+    pub decompression_jobs: usize,
     pub fetch_session_bytes: u32,
 }
 
@@ -66,8 +68,13 @@ impl BrokerRuntime {
         let BrokerOptions { cluster_id, node_id, metadata, replicas, peers, auth, .. } = options;
         let (audit, events) = AuditLog::new(node_id, auth.mode != AccessMode::Off);
         let authorizer = Arc::new(Authorizer::new(auth, metadata.clone(), audit));
-        let partitions =
-            Partitions::new(node_id, metadata.clone(), replicas.clone(), Arc::clone(&peers));
+        let partitions = Partitions::new(
+            node_id,
+            metadata.clone(),
+            replicas.clone(),
+            Arc::clone(&peers),
+            options.decompression_jobs,
+        );
         let groups = GroupCoordinator::start(replicas.clone(), metadata.clone(), options.groups);
         let markers = Markers {
             node_id,

@@ -119,12 +119,14 @@ pub fn read_plain(vfs: &dyn Vfs, path: &Path) -> Result<Option<Vec<u8>>, Checkpo
     Ok(Some(bytes))
 }
 
+/// Where the next contents of `path` are written before they replace it.
+pub(crate) fn temporary_path(path: &Path) -> PathBuf {
+    path.with_added_extension(TEMPORARY)
+}
+
 fn replace(vfs: &dyn Vfs, path: &Path, parts: &[&[u8]]) -> io::Result<()> {
     let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
-    let mut temporary = path.as_os_str().to_owned();
-    temporary.push(".");
-    temporary.push(TEMPORARY);
-    let temporary = PathBuf::from(temporary);
+    let temporary = temporary_path(path);
     let written = write_new(vfs, &temporary, parts).and_then(|()| vfs.rename(&temporary, path));
     if let Err(error) = written {
         // Best effort: the next attempt truncates the file before it uses it.

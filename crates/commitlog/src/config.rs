@@ -31,9 +31,8 @@ pub struct LogConfig {
     pub index_interval_bytes: u32,
     /// Most entries of an offset or time index. A segment with a full index is finished.
     pub max_index_entries: u32,
-    /// Bytes written to a segment between two recovery points. After a crash, opening the log
-    /// reads at most about this much.
-    pub recovery_point_bytes: u64,
+    /// Whether recovery points have version 2, which also covers transactions.
+    pub extends_recovery_points: bool,
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
     /// `cleanup.policy`.
@@ -67,6 +66,8 @@ pub struct LogConfig {
     pub flush_messages: Option<u64>,
     /// Whether small appends are kept for the [`Journal`](crate::Journal) until they are synced.
     pub journaled: bool,
+    /// Whether a journaled log also makes its leader epochs durable through the journal.
+    pub journals_epochs: bool,
     /// Whether the log copies another cluster's. A leader then appends only mirrored batches.
     pub mirrored: bool,
     /// The first leader epoch under the topic's current name. Clients count sequences by name, so a
@@ -138,7 +139,7 @@ impl Default for LogConfig {
             segment_ms: 7 * DAY_MS,
             index_interval_bytes: 4096,
             max_index_entries: 10 * 1024 * 1024 / 8,
-            recovery_point_bytes: 64 * 1024 * 1024,
+            extends_recovery_points: true,
             timestamp_type: TimestampType::CreateTime,
             cleanup: Cleanup { delete: true, compact: false },
             retention_ms: Some(7 * DAY_MS),
@@ -150,6 +151,7 @@ impl Default for LogConfig {
             flush_ms: None,
             flush_messages: None,
             journaled: false,
+            journals_epochs: true,
             mirrored: false,
             renamed_at: None,
             rewind: None,

@@ -12,6 +12,17 @@ pub fn lacks_room(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
+/// Whether an error says nothing about the stored data: descriptors ran out, or a reader was overtaken
+/// by the deletion or compaction of its segment.
+pub(crate) fn is_transient(error: &io::Error) -> bool {
+    matches!(error.raw_os_error(), Some(libc::EMFILE | libc::ENFILE))
+        || error.get_ref().is_some_and(|it| it.is::<Retired>())
+}
+
+#[derive(Debug, Error)]
+#[error("the file was deleted or replaced during the read")]
+pub(crate) struct Retired;
+
 /// An error of a [`crate::Log`].
 #[derive(Debug, Error)]
 pub enum LogError {
@@ -77,6 +88,12 @@ pub enum LogError {
 }
 
 impl LogError {
+    /// Whether a retry may succeed, so that neither the disk nor the data is suspect.
+    #[must_use]
+    pub fn is_transient(&self) -> bool {
+        matches!(self, Self::Io { source, .. } if is_transient(source))
+    }
+
     /// The error for a failed system call.
     pub(crate) fn io(operation: &'static str, path: &Path, source: io::Error) -> Self {
         let path = path.to_owned();

@@ -33,14 +33,16 @@ pub use config::{Cleanup, KeySpace, LogConfig, Retention, Rewind, UNKNOWN_TIME};
 #[cfg(feature = "storage")]
 pub use error::{LogError, lacks_room};
 #[cfg(feature = "storage")]
-pub use log::journal::{Commit, DEFAULT_JOURNAL_BYTES, Journal};
+pub use log::journal::{
+    Checkpoint, Commit, DEFAULT_JOURNAL_BYTES, Journal, JournalOptions, JournalUsage,
+};
 #[cfg(feature = "storage")]
 pub use log::keys::{Direction, Evicted, KeyIndexStatus, KeyOffsets};
 #[cfg(feature = "storage")]
 pub use log::{
     AppendMode, Appended, Bounds, Cleaner, Compacted, CompactionEnd, DEFAULT_KEY_MAP_BYTES, Damage,
     Dirtiness, EpochEnd, Expected, Held, Log, MAX_APPEND_BYTES, MAX_OFFSET, OpenMode, Placement,
-    Recovery, Repair, Retained, Salvaged, Scrubbed, detach,
+    Recovery, Repair, Retained, Salvaged, Scrubbed, detach, write_recovery_points,
 };
 #[cfg(feature = "storage")]
 pub use producers::{

@@ -2,7 +2,7 @@
 
 use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 
-/// A runtime with one worker thread. The operating system schedules a mostly idle thread
+/// A runtime with its own threads. The operating system schedules a mostly idle thread
 /// immediately, whereas a task on a busy runtime waits for all tasks queued before it.
 ///
 /// When created on a single-threaded runtime, as in the simulation, it runs tasks on that
@@ -11,17 +11,17 @@ use tokio::runtime::{Builder, Handle, Runtime, RuntimeFlavor};
 pub struct DedicatedRuntime(Option<Runtime>);
 
 impl DedicatedRuntime {
-    /// Starts a thread called `name`.
+    /// Starts threads called `name`.
     ///
     /// # Errors
     ///
     /// The thread cannot be spawned.
-    pub fn new(name: &str) -> std::io::Result<Self> {
+    pub fn new(name: &str, threads: usize) -> std::io::Result<Self> {
         if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
             return Ok(Self(None));
         }
         Builder::new_multi_thread()
-            .worker_threads(1)
+            .worker_threads(threads)
             .thread_name(name)
             .enable_all()
             .build()
@@ -66,7 +66,7 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn tasks_have_a_thread_of_their_own() {
-        let dedicated = DedicatedRuntime::new("dedicated").expect("a thread");
+        let dedicated = DedicatedRuntime::new("dedicated", 1).expect("a thread");
         assert_eq!(name_of_the_thread(&dedicated).await.as_deref(), Some("dedicated"));
         dedicated.run(async { panic!("on purpose") }).await.map(drop).expect_err("it panicked");
     }
@@ -74,7 +74,7 @@ mod tests {
     #[tokio::test]
     async fn a_simulation_keeps_its_only_thread() {
         let here = thread::current().name().map(str::to_owned);
-        let dedicated = DedicatedRuntime::new("dedicated").expect("no thread is needed");
+        let dedicated = DedicatedRuntime::new("dedicated", 1).expect("no thread is needed");
         assert_eq!(name_of_the_thread(&dedicated).await, here);
     }
 }

@@ -58,4 +58,4 @@ pub use net::{Accept, Listener, Network, Peer, Socket, Stream};
 pub use tcp::Tcp;
 pub use usage::Usage;
 pub use wall_clock::{unix_time, wall_clock_ms};
-pub use work::{Blocking, WorkLost, blocking, delay_work};
+pub use work::{Blocking, WorkLost, blocking, cpus, delay_work};

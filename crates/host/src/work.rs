@@ -32,6 +32,12 @@ pub fn delay_work(delay: Option<Box<dyn FnMut() -> Duration>>) {
     DELAY.set(delay);
 }
 
+/// The CPUs that the current runtime uses. A simulation has one on any machine.
+#[must_use]
+pub fn cpus() -> usize {
+    Handle::current().metrics().num_workers()
+}
+
 /// Runs `work` on a thread that may block.
 ///
 /// A single-threaded runtime, as in the simulation, does the work itself, at once or after a

@@ -36,6 +36,8 @@ pub struct BucketOptions {
     pub keys: Option<PathBuf>,
     pub cache_bytes: usize,
     pub object_bytes: u64,
+    /// The memory for uploads.
+    pub upload_buffer_bytes: u64,
     /// In each direction.
     pub max_requests: usize,
     /// 0: no limit.

@@ -30,6 +30,7 @@ fn open(store: &Arc<MemoryStore>) -> Arc<Bucket> {
         keys: None,
         cache_bytes: 8 << 20,
         object_bytes: 1024,
+        upload_buffer_bytes: 4096,
         max_requests: 32,
         download_bytes_per_second: 0,
         upload_bytes_per_second: 0,

@@ -93,6 +93,10 @@ impl FeatureLevel {
     /// markers. Logs store their purge horizon, and a known loss needs an operator's consent.
     pub const LOSS_TRACKING: Self = Self(7);
 
+    /// From this level on, the journal holds leader epochs and may have its own volume, and recovery
+    /// points cover transactions.
+    pub const LARGE_DISKS: Self = Self(7);
+
     /// The newest level that this release supports.
     #[expect(clippy::cast_possible_truncation, reason = "a handful")]
     pub const NEWEST: Self = Self(NEWEST_VERSIONS.len() as u16);

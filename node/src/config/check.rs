@@ -9,7 +9,9 @@ use std::collections::BTreeMap;
 impl NodeConfig {
     pub(super) fn check(&self) -> Result<(), ConfigError> {
         let invalid = |option, message: String| Err(ConfigError::invalid(option, message));
-        for (option, dir) in self.named_dirs() {
+        for (option, dir) in
+            self.named_dirs().chain(self.journal_dir.as_deref().map(|dir| ("journal_dir", dir)))
+        {
             if dir.as_os_str().is_empty() || dir.starts_with("~") {
                 let dir = dir.display();
                 let message = format!(

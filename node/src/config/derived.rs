@@ -31,6 +31,8 @@ impl NodeConfig {
             |bytes: u32| (u64::from(bytes) * memory / FULL_CACHES_BYTES).max(8 * MIB) as u32;
         derive!(hot_tail_bytes, log_cleaner_key_map_bytes, remote_cache_bytes = shrink);
         derive!(max_in_flight_produce_bytes = shrink);
+        let directories = 1 + self.extra_data_dirs.len() as u64;
+        derive!(journal_bytes = |bytes: u64| (bytes / directories).max(64 * MIB));
         let stretch = |ms: u64| ms * round_trip / DEFAULT_ROUND_TRIP_MS;
         derive!(election_timeout_min_ms, election_timeout_max_ms, session_timeout_ms = stretch);
         // A longer interval alone must not make a node count as silent.
@@ -41,6 +43,16 @@ impl NodeConfig {
     /// The size of the pool for requests, and of that for responses.
     pub(crate) fn pool_bytes(&self) -> usize {
         (self.memory_limit_bytes / 8).min(512 * MIB) as usize
+    }
+
+    /// The memory for uploads. One object is built while another is sent.
+    pub(crate) fn upload_buffer_bytes(&self) -> u64 {
+        (self.memory_limit_bytes / 16).min(1024 * MIB).max(2 * self.remote_object_bytes)
+    }
+
+    /// How many batches are decompressed concurrently. Each briefly needs up to 130 MiB.
+    pub(crate) fn decompression_jobs(&self, cpus: usize) -> usize {
+        cpus.min((self.memory_limit_bytes / (512 * MIB)) as usize).max(2)
     }
 
     /// The budget for fetch sessions.

@@ -38,12 +38,13 @@ const LISTENER: &str = "\
 ";
 
 /// Examples for optional options without a default.
-const EXAMPLES: [(&str, &str); 35] = [
+const EXAMPLES: [(&str, &str); 36] = [
     ("advertise", "\"ottla-1.example.net:7401\""),
     ("authentication", "[\"scram\", \"certificate\"]"),
     ("console", "true"),
     ("console_hosts", "[\"tools.example.net\"]"),
     ("console_writes", "true"),
+    ("journal_dir", "\"/var/lib/ottla/journal\""),
     ("extra_data_dirs", "[\"/disk2/ottla\", \"/disk3/ottla\"]"),
     ("http_listener", "\"external\""),
     ("kafka_advertise", "\"ottla-1.example.net:9092\""),

@@ -1,6 +1,6 @@
 //! The disks that data directories are on.
 
-use super::encoder::{BYTES, Encoder};
+use super::encoder::{BYTES, Encoder, SECONDS};
 use ottla_commitlog::data_dir::DirectoryState;
 use ottla_replication::DiskStatus;
 use std::fmt;
@@ -24,7 +24,10 @@ const FLAGS: [(&str, &str, Pick); 4] = [
     }),
 ];
 
-const SIZES: [(&str, &str, Pick); 6] = [
+const SIZES: [(&str, &str, Pick); 7] = [
+    ("disk_journal", "Size of the data directory's journal", |disk| {
+        Some(disk.activity.journal_bytes)
+    }),
     ("disk_free", "Free space on the file system of the data directory", |disk| {
         disk.space.map(|space| space.free)
     }),
@@ -51,5 +54,25 @@ pub(super) fn encode(to: &mut Encoder<'_>, disks: &[DiskStatus]) -> fmt::Result 
         let known = disks.iter().filter_map(|disk| Some((label(disk), pick(disk)?)));
         to.gauges((name, help, unit), known)?;
     }
-    Ok(())
+    let activity = || disks.iter().map(|disk| (label(disk), disk.activity));
+    to.counters(
+        ("disk_busy", "Time in which live writes waited for the disk", SECONDS),
+        activity().map(|(label, it)| (label, it.busy.as_secs_f64())),
+    )?;
+    to.counters(
+        (
+            "disk_background_paused",
+            "Time for which background work gave way to live writes",
+            SECONDS,
+        ),
+        activity().map(|(label, it)| (label, it.paused.as_secs_f64())),
+    )?;
+    to.counters(
+        ("journal_checkpoints", "Completed checkpoints of the journal", None),
+        activity().map(|(label, it)| (label, it.checkpoints)),
+    )?;
+    to.counters(
+        ("journal_bypasses", "Syncs of a segment because the journal was full", None),
+        activity().map(|(label, it)| (label, it.bypasses)),
+    )
 }

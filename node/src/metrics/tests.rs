@@ -53,6 +53,7 @@ fn shows_what_the_node_did() {
             levels,
             log_bytes: 900,
             set_aside_bytes: 40,
+            activity: ottla_replication::DiskActivity { bypasses: 3, ..Default::default() },
         }]
     };
     let mut registry = Registry::with_prefix("ottla");
@@ -95,6 +96,7 @@ fn shows_what_the_node_did() {
         r#"ottla_disk_free_bytes{directory="/d"} 40"#.to_owned(),
         r#"ottla_disk_total_bytes{directory="/d"} 1000"#.to_owned(),
         r#"ottla_disk_refuse_free_bytes{directory="/d"} 50"#.to_owned(),
+        r#"ottla_journal_bypasses_total{directory="/d"} 3"#.to_owned(),
         r#"ottla_disk_set_aside_bytes{directory="/d"} 40"#.to_owned(),
         r#"ottla_disk_logs_bytes{directory="/d"} 900"#.to_owned(),
     ] {

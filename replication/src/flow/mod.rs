@@ -9,8 +9,9 @@
 //!   the high watermark. They are never limited, however far behind they are. Other followers
 //!   can wait. Each kind of [`Traffic`] has its own queue and its own reader, so a slow disk
 //!   or a limit stops only that kind.
-//! - **The others keep a share**: one piece of 64 KiB after each MiB for in-sync replicas.
-//!   Otherwise a leader under full load would never get its followers back.
+//! - **The others keep a share**: more than is written to their partitions, and one piece of 64 KiB
+//!   after each MiB for in-sync replicas. Otherwise
+//!   a leader under full load would never get its followers back.
 //! - **Little catch-up data is in flight.** A live record queues behind it in buffers, on the
 //!   link and at a slow disk. Half of the credit is reserved for in-sync replicas, and a
 //!   congestion window (`window`) bounds what the others use of the rest.

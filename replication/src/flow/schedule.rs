@@ -16,14 +16,16 @@ pub(super) const QUANTUM_BYTES: i64 = 512 * 1024;
 /// This fraction of the credit (one part in `LIVE_PART`) is reserved for in-sync replicas.
 const LIVE_PART: i64 = 2;
 
-/// Bytes in one turn of followers outside the ISR, for all partitions together. They are read
-/// at once and sent in pieces.
+/// Bytes in one turn of followers outside the ISR, for all partitions together, under a rate limit.
 pub(crate) const CATCH_UP_TURN_BYTES: usize = 128 * 1024;
 
 /// After this many bytes to in-sync replicas, one piece goes to a follower outside the ISR,
 /// whatever else is ready or in flight: a leader under full load still gets its followers
-/// back. Under that load catch-up has at most a sixteenth of the traffic.
+/// back. This also covers partitions that receive no writes.
 pub(super) const LIVE_BYTES_PER_CATCH_UP: i64 = 16 * PIECE_BYTES as i64;
+
+/// Limits the burst after a guarantee was not used.
+const MAX_GUARANTEED_BYTES: u64 = 16 * 1024 * 1024;
 
 /// A larger batch is sent in pieces even to an in-sync replica. Reassembly costs a copy.
 pub(crate) const MAX_WHOLE_BYTES: usize = 2 * 1024 * 1024;
@@ -88,6 +90,10 @@ pub(crate) struct Schedule<K> {
     since_piece: i64,
     /// The congestion window of the others.
     window: Window,
+    /// Bytes that they may send beyond the window.
+    guaranteed: u64,
+    /// Bytes per second that are added to that, and when they last were.
+    min_rate: (u64, Micros),
 }
 
 impl<K> Default for Line<K> {
@@ -109,12 +115,36 @@ impl<K: Copy + Eq + Hash> Schedule<K> {
             since_catch_up: 0,
             since_piece: 0,
             window: Window::new(reserve.unsigned_abs()),
+            guaranteed: 0,
+            min_rate: (0, 0),
         }
     }
 
     pub(crate) fn add_credit(&mut self, bytes: u64, now: Micros) {
         self.credit = self.credit.saturating_add(clamp(bytes));
         self.window.returned(bytes, now);
+        let elapsed = now.saturating_sub(std::mem::replace(&mut self.min_rate.1, now));
+        self.guarantee(Traffic::CatchUp, self.min_rate.0.saturating_mul(elapsed) / 1_000_000);
+    }
+
+    pub(crate) fn set_min_rate(&mut self, bytes_per_second: u64, now: Micros) {
+        self.min_rate = (bytes_per_second, now);
+    }
+
+    /// Counts an append to a partition that is [ready](Self::ready). A follower outside the ISR gets more
+    /// than that, so that its lag shrinks however congested the link seems.
+    pub(crate) fn appended(&mut self, traffic: Traffic, bytes: u64) {
+        match traffic {
+            Traffic::CatchUp => self.guarantee(traffic, 2 * bytes),
+            Traffic::Moving => self.guarantee(traffic, bytes + bytes / 4),
+            Traffic::Live | Traffic::Lagging => {}
+        }
+    }
+
+    fn guarantee(&mut self, traffic: Traffic, bytes: u64) {
+        if !self.lines[traffic.index()].is_empty() {
+            self.guaranteed = self.guaranteed.saturating_add(bytes).min(MAX_GUARANTEED_BYTES);
+        }
     }
 
     /// Restores the credit of bytes that were [`pushed`](Self::pushed) but will be sent in pieces,
@@ -131,7 +161,8 @@ impl<K: Copy + Eq + Hash> Schedule<K> {
 
     /// Whether a piece for a follower outside the ISR may be sent now.
     pub(super) fn may_go(&self) -> bool {
-        self.window.has_room() || self.since_catch_up >= LIVE_BYTES_PER_CATCH_UP
+        let is_guaranteed = self.guaranteed >= PIECE_BYTES as u64 && self.credit > self.reserve;
+        is_guaranteed || self.window.has_room() || self.since_catch_up >= LIVE_BYTES_PER_CATCH_UP
     }
 
     /// Takes the credit for a [deferred](Self::defer) piece, if it may be sent now.
@@ -157,6 +188,7 @@ impl<K: Copy + Eq + Hash> Schedule<K> {
     /// Counts a piece for a follower outside the ISR as sent.
     pub(super) fn goes(&mut self, bytes: usize, now: Micros) {
         self.window.sent(bytes as u64, now);
+        self.guaranteed = self.guaranteed.saturating_sub(bytes as u64);
         self.since_catch_up = 0;
     }
 
@@ -266,7 +298,7 @@ impl<K: Copy + Eq + Hash> Schedule<K> {
     /// Whether a piece for a follower outside the ISR is due ([`LIVE_BYTES_PER_CATCH_UP`]).
     pub(crate) fn owes_catch_up(&self) -> bool {
         let waits = |traffic: &Traffic| !self.lines[traffic.index()].is_empty();
-        self.since_catch_up >= LIVE_BYTES_PER_CATCH_UP
+        (self.since_catch_up >= LIVE_BYTES_PER_CATCH_UP || self.guaranteed >= PIECE_BYTES as u64)
             && [Traffic::CatchUp, Traffic::Moving].iter().any(waits)
     }
 

@@ -355,3 +355,39 @@ fn unsent_pieces_do_not_fill_the_congestion_window() {
         schedule.add_credit(PIECE_BYTES as u64, 0);
     }
 }
+
+/// The MB/s that a follower gets on a free link with a round trip of 2 ms and as much jitter, beside
+/// 25 MB/s of live traffic. `written`: the MB/s of writes to its lagging partitions.
+fn catch_up_rate(written: u64, min_rate: u64) -> u64 {
+    use rand::{RngExt as _, SeedableRng as _};
+    const TICK: u64 = 100;
+    const DURATION: u64 = 12_000_000;
+    let (mut schedule, mut rng) = (Schedule::new(8 << 20), rand::rngs::StdRng::seed_from_u64(1));
+    let (mut in_flight, mut sent) = (std::collections::VecDeque::<(u64, u64)>::new(), 0);
+    schedule.set_min_rate(min_rate * 1_000_000, 0);
+    schedule.ready(0, Traffic::CatchUp);
+    for now in (0..DURATION).step_by(TICK as usize) {
+        while let Some((_, bytes)) = in_flight.pop_front_if(|(at, _)| *at <= now) {
+            schedule.add_credit(bytes, now);
+        }
+        schedule.appended(Traffic::CatchUp, written * TICK);
+        schedule.ready(1, Traffic::Live);
+        schedule.next(Traffic::Live).expect("live traffic keeps its credit");
+        let mut bytes = 25 * TICK;
+        schedule.pushed(1, bytes as usize, false);
+        schedule.done(1, Traffic::Live);
+        while schedule.try_send_piece(Traffic::CatchUp, PIECE_BYTES, now) {
+            (bytes, sent) = (bytes + PIECE_BYTES as u64, sent + PIECE_BYTES as u64);
+        }
+        in_flight.push_back((now + 2_000 + (-2_000.0 * rng.random::<f64>().ln()) as u64, bytes));
+    }
+    sent / DURATION
+}
+
+#[test]
+fn jitter_does_not_keep_a_follower_behind() {
+    for (written, min_rate, expected) in [(25, 0, 49), (100, 0, 199), (0, 300, 299)] {
+        let rate = catch_up_rate(written, min_rate);
+        assert!(rate >= expected, "{rate} MB/s with {written} written and a minimum of {min_rate}");
+    }
+}

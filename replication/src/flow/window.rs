@@ -28,8 +28,14 @@ const MIN_QUEUE: Micros = 500;
 /// round trip is measured anew: the route may have changed.
 const LEARN_ANEW: Micros = 10_000_000;
 
+/// Consecutive late round trips that count as a queue. Fewer are jitter.
+const LATE_SAMPLES: u32 = 4;
+
 #[derive(Debug)]
 pub(super) struct Window {
+    late_samples: u32,
+    /// The window before it was last reset. It doubles up to there.
+    recovers_to: u64,
     /// The window: bytes in flight below which more may be sent.
     bytes: u64,
     /// Upper bound of `bytes`.
@@ -49,7 +55,17 @@ impl Window {
     pub(super) fn new(max: u64) -> Self {
         let max = max.max(1);
         let (bytes, shortest) = (max.min(PIECE), Micros::MAX);
-        Self { bytes, max, sent: 0, returned: 0, timed: None, shortest, since: 0 }
+        Self {
+            bytes,
+            max,
+            sent: 0,
+            returned: 0,
+            timed: None,
+            shortest,
+            since: 0,
+            late_samples: 0,
+            recovers_to: 0,
+        }
     }
 
     /// Whether a piece may be sent.
@@ -69,6 +85,7 @@ impl Window {
                 sent: self.sent,
                 returned: self.returned,
                 since: now,
+                recovers_to: self.bytes,
                 ..Self::new(self.max)
             };
         }
@@ -87,14 +104,19 @@ impl Window {
         }
     }
 
-    /// Once per round trip: grows by at most one piece, or shrinks to no less than half.
+    /// Once per round trip: grows, or shrinks to no less than half.
     fn learn(&mut self, took: Micros) {
         self.shortest = self.shortest.min(took);
         let aim = (self.shortest / QUEUE_PART).max(MIN_QUEUE);
         let queue = (took - self.shortest).min(2 * aim);
         if queue <= aim {
-            self.bytes += PIECE * (aim - queue) / aim;
+            self.late_samples = 0;
+            let recovered = (2 * self.bytes).min(self.recovers_to);
+            self.bytes = recovered.max(self.bytes + PIECE * (aim - queue) / aim);
+        } else if self.late_samples + 1 < LATE_SAMPLES {
+            self.late_samples += 1;
         } else {
+            (self.late_samples, self.recovers_to) = (0, 0);
             self.bytes -= self.bytes * (queue - aim) / aim / 2;
         }
         let least = if took < BUSY_WAY { PIECE } else { MIN_ON_BUSY_WAY };

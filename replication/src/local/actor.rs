@@ -14,12 +14,14 @@ use crate::core::{
     View,
 };
 use crate::local::state::journals::GroupCommit;
+use crate::local::state::pacer::timed;
 use crate::local::state::partition::traced::Copying;
 use crate::local::state::partition::{
     DeleteRequest, Directive, Message, Partition, ProduceRequest,
 };
 use crate::local::state::session::Session;
 use crate::local::{Context, watermarks};
+use crate::pacing::Priority;
 use bytes::Bytes;
 use effects::Payload;
 use futures::FutureExt as _;
@@ -57,10 +59,14 @@ pub(super) struct Actor {
     remote: Option<Arc<RemoteLog>>,
     ops: OpQueue,
     running: Option<Running>,
+    /// A deletion of old segments, beside which appends continue.
+    trimming: Option<Running>,
+    /// Whether the last records that this follower received were already committed.
+    is_behind: bool,
     commits: Arc<GroupCommit>,
     syncing: Option<Syncing>,
     sync_wanted: bool,
-    /// Set after a full disk: when the next operation may begin.
+    /// Set after a full disk, and while a move pauses: when the next operation may begin.
     blocked_until: Option<Instant>,
     timer: Pin<Box<Sleep>>,
     timer_at: Option<Instant>,
@@ -73,7 +79,7 @@ pub(super) struct Actor {
 
 /// A sync in flight.
 enum Syncing {
-    Segment(Blocking<Result<Offset, LogError>>),
+    Segment(Blocking<(Result<Offset, LogError>, Duration)>),
     Journal,
 }
 
@@ -108,6 +114,8 @@ impl Actor {
             needs_poll: false,
             ops: OpQueue::default(),
             running: None,
+            trimming: None,
+            is_behind: false,
             commits,
             syncing: None,
             sync_wanted: false,
@@ -185,11 +193,17 @@ impl Actor {
         {
             self.running = None;
             self.on_done(done);
+        } else if let Some(trimming) = &mut self.trimming
+            && let Poll::Ready(done) = trimming.poll(task)
+        {
+            self.trimming = None;
+            self.on_done(done);
         } else if let Some(Syncing::Segment(work)) = &mut self.syncing
             && let Poll::Ready(synced) = work.poll_unpin(task)
         {
-            let synced = synced.map_err(|lost| lost.to_string());
-            self.on_synced(synced.and_then(|it| it.map_err(|error| error.to_string())));
+            let synced =
+                synced.inspect(|(_, took)| self.pace(*took)).map_err(|lost| lost.to_string());
+            self.on_synced(synced.and_then(|(it, _)| it.map_err(|error| error.to_string())));
         } else if self.timer_at.is_some() && self.timer.poll_unpin(task).is_ready() {
             self.timer_at = None;
             self.blocked_until = self.blocked_until.filter(|until| *until > Instant::now());
@@ -198,6 +212,24 @@ impl Actor {
             return false;
         }
         true
+    }
+
+    /// After a sync of the segment. A follower that catches up is neither live nor paused.
+    fn pace(&mut self, took: Duration) {
+        let pacer = self.context.pacer(&self.partition);
+        if self.is_moving() {
+            let pause = pacer.pause_after(Priority::Maintenance, took);
+            self.blocked_until =
+                self.blocked_until.max((!pause.is_zero()).then(|| Instant::now() + pause));
+        } else if self.replica.isr().contains(&self.context.node_id) {
+            pacer.on_write(took, true);
+        }
+    }
+
+    /// Whether this is a new replica for which no write waits.
+    fn is_moving(&self) -> bool {
+        let me = self.context.node_id;
+        self.is_behind && !self.replica.isr().contains(&me) && self.partition.is_adding(me)
     }
 
     fn on_synced(&mut self, synced: Result<Offset, String>) {
@@ -256,6 +288,7 @@ impl Actor {
                 };
                 let name = || self.context.name(self.partition.id);
                 self.copying.begin(&self.context.tracer, name, &incoming.trace_parents, end);
+                self.is_behind = end < watermark;
                 let log_start = incoming.log_start;
                 let event = Event::Data { of, base, end, watermark, log_start };
                 let effects = self.replica.step(event, self.context.clock.now());
@@ -309,8 +342,16 @@ impl Actor {
     }
 
     fn start_ops(&mut self) {
-        while self.running.is_none() && self.blocked_until.is_none() {
-            match self.ops.next(self.replica.stage(), self.syncing.is_some()) {
+        // A move keeps its syncs small. The leader slows down, because the credit returns late.
+        let yields = (self.sync_wanted || self.syncing.is_some())
+            && self.is_moving()
+            && self.context.pacer(&self.partition).is_contended();
+        while self.running.is_none() && self.blocked_until.is_none() && !yields {
+            match self.ops.next(
+                self.replica.stage(),
+                self.syncing.is_some(),
+                self.trimming.is_some(),
+            ) {
                 Some(Op::Inspect(stage)) => {
                     let log = ops::inspect(&self.log);
                     self.step(Event::Settled { stage, log });
@@ -344,13 +385,15 @@ impl Actor {
         }
         let syncs_segment = matches!(self.syncing, Some(Syncing::Segment(_)));
         let disk = (&*self.context, self.directory());
-        self.running = Some(Running::begin(disk, &self.log, op, durability, syncs_segment));
+        let slot =
+            if matches!(op, Op::RaiseStart(..)) { &mut self.trimming } else { &mut self.running };
+        *slot = Some(Running::begin(disk, &self.log, op, durability, syncs_segment));
         self.needs_poll = true;
     }
 
     fn sync_segment(&mut self) {
         let log = Arc::clone(&self.log);
-        let work = self.context.disk_threads[self.directory()].run(move || log.sync());
+        let work = self.context.disk_threads[self.directory()].run(move || timed(|| log.sync()));
         (self.syncing, self.needs_poll) = (Some(Syncing::Segment(work)), true);
     }
 
@@ -495,7 +538,7 @@ impl Actor {
         if let Some(leader) = self.published.leader {
             self.context.outboxes.unfollow(leader, self.partition.id);
         }
-        if let Some(mut running) = self.running.take() {
+        for mut running in [self.running.take(), self.trimming.take()].into_iter().flatten() {
             std::future::poll_fn(|task| running.poll(task)).await;
         }
         if let Some(Syncing::Segment(work)) = self.syncing.take() {

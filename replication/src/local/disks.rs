@@ -9,6 +9,7 @@
 //! data directories record those).
 
 use crate::local::state::disks::{Disk, Disks};
+use crate::local::state::pacer::DiskActivity;
 use crate::local::state::partition::Partition;
 use crate::local::{Context, reserve};
 use crate::options::Limits;
@@ -43,6 +44,7 @@ pub struct DiskStatus {
     pub set_aside_bytes: u64,
     /// How quickly it syncs.
     pub responsiveness: DiskState,
+    pub activity: DiskActivity,
 }
 
 /// A log on this node.
@@ -235,6 +237,7 @@ impl Context {
                 log_bytes,
                 set_aside_bytes,
                 responsiveness,
+                activity: self.journals.get(index).map(|it| it.activity()).unwrap_or_default(),
             }
         };
         statuses.map(status).collect()

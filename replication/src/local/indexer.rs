@@ -34,16 +34,17 @@ const DOWNLOAD_BYTES: usize = 1024 * 1024;
 pub(crate) struct KeyThreads {
     pub(crate) requests: BlockingLimit,
     /// Several, so that lookups that miss the page cache overlap.
-    pub(crate) lookups: [Arc<BatchedIo>; 4],
+    pub(crate) lookups: Vec<Arc<BatchedIo>>,
     indexing: BlockingLimit,
     merging: BlockingLimit,
 }
 
 impl Default for KeyThreads {
     fn default() -> Self {
+        let threads = (2 * ottla_host::cpus()).clamp(4, 64);
         Self {
-            requests: BlockingLimit::new(4),
-            lookups: Default::default(),
+            requests: BlockingLimit::new(threads),
+            lookups: (0..threads).map(|_| Arc::default()).collect(),
             indexing: BlockingLimit::new(1),
             merging: BlockingLimit::new(1),
         }

@@ -209,6 +209,8 @@ fn settle(context: &Arc<Context>, image: &Image, id: PartitionId, start: Option<
         renamed_at,
         rewind,
         key_index,
+        journals_epochs: image.feature_level >= FeatureLevel::LARGE_DISKS,
+        extends_recovery_points: image.feature_level >= FeatureLevel::LARGE_DISKS,
         tracks_purges: image.feature_level >= FeatureLevel::LOSS_TRACKING,
         keeps_tombstones: partition.isr.len() < partition.replicas.len(),
         ..log_config(&topic.config)

@@ -68,9 +68,14 @@ async fn probe_disk(context: &Context, directory: usize, path: PathBuf) {
         }
         let (mut ticks, started) = (0, Instant::now());
         if !tick().is_zero() {
-            let (shared, file) = (Arc::clone(&context.shared), path.join(PROBE_FILE));
+            let volume = context.journals.get(directory).and_then(|it| it.journal.volume());
+            let files =
+                Vec::from_iter(volume.into_iter().chain([&*path]).map(|dir| dir.join(PROBE_FILE)));
+            let shared = Arc::clone(&context.shared);
             // An error is a response too. Logs report their own errors.
-            let mut probe = blocking(move || sync_probe(shared.vfs(), &file));
+            let mut probe = blocking(move || {
+                files.iter().for_each(|file| drop(sync_probe(shared.vfs(), file)))
+            });
             while !tick().is_zero() && timeout(tick(), &mut probe).await.is_err() {
                 ticks += 1;
                 if ticks >= TIMEOUT_TICKS {

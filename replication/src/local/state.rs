@@ -10,6 +10,7 @@ pub(crate) mod journals;
 pub(crate) mod leaving;
 pub(crate) mod opening;
 pub(crate) mod outbox;
+pub(crate) mod pacer;
 pub(crate) mod partition;
 pub(crate) mod reports;
 pub(crate) mod session;

@@ -11,8 +11,8 @@ use super::{Replicas, fetched};
 use crate::api::{FetchOptions, Fetched, Isolation};
 use crate::core::{ReplicaStatus, RoleKind};
 use crate::local::state::partition::{LocalPartition, Partition};
+use crate::pacing::Priority;
 use ottla_commitlog::{ActiveProducer, Log};
-use ottla_host::blocking;
 use ottla_proto::{ApiError, NodeId, Offset, PartitionId};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -74,7 +74,12 @@ impl Replicas {
         }
         // Records below the high watermark are never truncated. Those deleted since, or
         // unreadable here, the leader may still have.
-        match blocking(move || isolation.read(&log, offset, end, max_bytes)).await {
+        match self
+            .context
+            .pacer(&follower.partition)
+            .run(Priority::Backlog, move || isolation.read(&log, offset, end, max_bytes))
+            .await
+        {
             Ok(Ok(found)) => Ok(fetched(found, end, &follower.status)),
             Ok(Err(_)) | Err(_) => Err(self.context.not_leader(id)),
         }

@@ -345,6 +345,7 @@ impl Node {
             network: Arc::new(ottla_host::Tcp::default()),
             cluster: Arc::new(Process { quorum: quorum.clone(), heard, node_id, epoch }),
             clean_start: false,
+            journal_dir: None,
             limits: machine.limits,
         });
         let stop = CancellationToken::new();

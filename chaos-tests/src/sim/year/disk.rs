@@ -6,7 +6,7 @@ use anyhow::ensure;
 use ottla_client::Record;
 use ottla_commitlog::format::{batch_headers, decode_records};
 use ottla_commitlog::vfs::SimVfs;
-use ottla_commitlog::{DEFAULT_JOURNAL_BYTES, Journal, Log, LogConfig, OpenMode, Shared};
+use ottla_commitlog::{Journal, Log, LogConfig, OpenMode, Shared};
 use ottla_metadata::image::Image;
 use ottla_metadata::{MemoryDatabases, MetadataDir, recovery};
 use ottla_proto::{Offset, PartitionId};
@@ -18,7 +18,7 @@ impl DiskCopy {
     pub(super) fn open(node: u64, files: &Files) -> anyhow::Result<Self> {
         let (shared, data_dir) = (Shared::new(Arc::new(SimVfs::new())), data_dir(node));
         write_all(shared.vfs(), files)?;
-        Journal::open(&shared, &data_dir, DEFAULT_JOURNAL_BYTES, 0)?;
+        Journal::open(&shared, &data_dir, Default::default(), 0)?;
         Ok(Self(MetadataDir { shared, path: data_dir.join("metadata"), data_dir }))
     }
 

@@ -111,7 +111,9 @@ fn of_disk(disk: &DiskStatus) -> impl Iterator<Item = HealthCondition> {
         _ => Some(DISK_FULL.with(format!("{name} has too little free space: {free} bytes"))),
     };
     let stall = match disk.responsiveness {
-        DiskState::Responsive | DiskState::Lagging => None,
+        DiskState::Responsive | DiskState::Lagging => disk.activity.is_saturated.then(|| {
+            DISK_SATURATED.with(format!("{name} is saturated: writes queue for its disk"))
+        }),
         DiskState::Slow => Some(DISK_STALLED.with(format!("{name} is very slow"))),
         DiskState::Hung => Some(DISK_STALLED.with(format!("{name} does not respond"))),
     };

@@ -8,20 +8,27 @@ use ottla_proto::{ApiError, Offset};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
-/// Each job briefly needs up to 130 MiB: the decompressed batch, and its decoded or recompressed
-/// form.
-const MAX_CONCURRENT: usize = 2;
-
 #[derive(Clone)]
-pub(crate) struct Decompression(Arc<Semaphore>);
-
-impl Default for Decompression {
-    fn default() -> Self {
-        Self(Arc::new(Semaphore::new(MAX_CONCURRENT)))
-    }
+pub(crate) struct Decompression {
+    jobs: Arc<Semaphore>,
+    /// Readers queue here first, so that a write waits for no more than the running jobs.
+    readers: Arc<Semaphore>,
 }
 
 impl Decompression {
+    pub(crate) fn new(jobs: usize) -> Self {
+        Self { jobs: Arc::new(Semaphore::new(jobs)), readers: Arc::new(Semaphore::new(jobs)) }
+    }
+
+    /// Like [`Self::run`], behind all writes.
+    pub(crate) async fn read<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let _turn = self.readers.acquire().await;
+        self.run(work).await
+    }
+
     /// Runs `work` on a blocking thread once a permit is free.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
@@ -30,7 +37,7 @@ impl Decompression {
         let internal = |error: &dyn std::fmt::Display| {
             ApiError::new(ErrorReason::Internal, format!("failed to decompress records: {error}"))
         };
-        let _permit = self.0.acquire().await.map_err(|closed| internal(&closed))?;
+        let _permit = self.jobs.acquire().await.map_err(|closed| internal(&closed))?;
         ottla_host::blocking(work).await.map_err(|error| internal(&error))
     }
 
@@ -45,6 +52,6 @@ impl Decompression {
         if !payload::is_compressed(&batches) {
             return payload::records(&batches, &aborted, from, limit);
         }
-        self.run(move || payload::records(&batches, &aborted, from, limit)).await?
+        self.read(move || payload::records(&batches, &aborted, from, limit)).await?
     }
 }

@@ -170,7 +170,7 @@ async fn read_once(
     if let Some(filter) = selection.filter.clone().filter(|_| stored > 0) {
         let (all, aborted, from) = (batches, aborted.clone(), params.offset);
         let select = move || filter::select(&filter, &all, &aborted, from);
-        let (selected, end) = broker.partitions.decompression.run(select).await??;
+        let (selected, end) = broker.partitions.decompression.read(select).await??;
         skipped = Some(payload::extent(&selected, from)?.1..end);
         batches = selected;
     }

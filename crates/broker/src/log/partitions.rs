@@ -104,8 +104,15 @@ impl Partitions {
         metadata: Metadata,
         replicas: Replicas,
         peers: Arc<dyn Peers>,
+        decompression_jobs: usize,
     ) -> Self {
-        Self { metadata, node_id, replicas, peers, decompression: Decompression::default() }
+        Self {
+            metadata,
+            node_id,
+            replicas,
+            peers,
+            decompression: Decompression::new(decompression_jobs),
+        }
     }
 
     /// Reads stored batches. `reserve` runs once there is data, before it is read into memory.

@@ -184,6 +184,12 @@ impl DataDirs {
         self.entries.first().and_then(Entry::online).expect("the first one is online")
     }
 
+    /// `None` if the directory is offline.
+    #[must_use]
+    pub fn id_of(&self, directory: usize) -> Option<DirectoryId> {
+        Some(self.entries.get(directory)?.online()?.identity().directory_id)
+    }
+
     /// Number of directories, offline ones included.
     #[must_use]
     pub fn count(&self) -> usize {

@@ -61,10 +61,11 @@ fn check_journal(dir: &Path, problems: &mut Problems) {
     {
         Ok(unapplied) => {
             let mut replay = "restored by the next start";
-            if let Some(path) = unapplied.corrupt {
+            if let Some((path, reason)) = unapplied.damage {
                 replay = "restored or set aside by the next start";
-                let outcome = "the next start skips this frame: this replica may lose its records";
-                problems.add(&path, 0, Severity::Damage, "a frame is corrupt", outcome);
+                let outcome =
+                    "the next start continues without its records, so this replica may lose them";
+                problems.add(&path, 0, Severity::Damage, reason, outcome);
             }
             for (path, position) in unapplied.segments {
                 let reason = "records from here on are only in the journal";

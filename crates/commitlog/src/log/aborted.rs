@@ -58,7 +58,7 @@ impl Log {
                 (state.slots.clone(), state.slot_of(from), state.generation)
             };
             let found = self.find_aborted(&slots, first, from, upper);
-            if self.state.read().generation == generation {
+            if !self.was_overtaken(generation, &slots, &found) {
                 return found;
             }
         }
@@ -90,7 +90,19 @@ impl Log {
                 .and_then(|()| index.find(vfs, from, upper, &mut found));
             let complete = match searched {
                 Ok(complete) => complete,
+                // A segment from before the log's first transaction has no index, and needs no scan.
+                Err(error)
+                    if error.kind() == io::ErrorKind::NotFound
+                        && !index.detached
+                        && slots
+                            .get(at + 1)
+                            .is_some_and(|next| self.has_no_transactions_before(&next.segment)) =>
+                {
+                    *index = TxnIndex::empty(&segment.path);
+                    false
+                }
                 Err(error) => {
+                    let error = segment.check_rebuildable(error)?;
                     found.truncate(before);
                     if rebuild(vfs, &self.dir, &slots[..=at], start, interval, &mut index, &error)?
                     {
@@ -106,6 +118,11 @@ impl Log {
             }
         }
         self.check_producers().map(|()| found)
+    }
+
+    fn has_no_transactions_before(&self, segment: &Segment) -> bool {
+        snapshots::read(self.vfs(), &self.dir, segment.base)
+            .is_ok_and(|it| !it.has_seen_transactions())
     }
 
     /// Every transaction that started below this offset ended before the segment.

@@ -276,10 +276,11 @@ impl Log {
         let noted = self.note_producers(&slot.segment, steps, |state| {
             assert_eq!(state.end, first.base_offset, "only the writer moves the end");
             state.keep_for_journal(chunks, size as u64, last.next_offset());
-            let active = state.slots.last_mut().expect("a log has at least one segment");
+            let active = state.slots_mut().last_mut().expect("a log has at least one segment");
             active.size += size as u64;
             state.end = last.next_offset();
             state.unsynced.add(size, now_ms);
+            state.appended_bytes += size as u64;
         });
         self.count(first.base_offset, last.next_offset(), size);
         noted.map(|()| true)
@@ -306,6 +307,7 @@ impl Log {
         }
         slot.segment.file.reserve_if_needed(slot.size + size as u64, config.segment_bytes);
         note_in_index(&mut slot.segment.index.lock(), &slot, headers, config.index_interval_bytes);
+        slot.segment.flush_index_if_due(self.vfs());
         Ok((slot, runs))
     }
 
@@ -320,12 +322,7 @@ impl Log {
         // Others hold this lock during I/O.
         let mut index = slot.segment.index.try_lock()?;
         if !slot.segment.file.has_space(slot.size + size as u64)
-            || slot.is_full(
-                config,
-                (index.resident_len(), Some(index.first_timestamp()?)),
-                size,
-                headers,
-            )
+            || slot.is_full(config, (index.len(), Some(index.first_timestamp()?)), size, headers)
         {
             return None;
         }
@@ -368,9 +365,11 @@ impl Log {
             }
             changed
         };
-        if let Some(epochs) = changed {
-            self.write_epochs(writer, &epochs)?;
-            self.state.write().epochs = epochs;
+        if let Some(mut epochs) = changed {
+            self.journal_epochs(writer, &epochs)?;
+            let mut state = self.state.write();
+            epochs.raise_start(state.start);
+            state.epochs = epochs;
         }
         Ok(())
     }

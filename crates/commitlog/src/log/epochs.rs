@@ -6,6 +6,9 @@
 
 use ottla_proto::{LeaderEpoch, Offset};
 
+/// Followers diverge in the last epochs. The scrubber checks the older ones.
+const CHECKED_BOUNDARIES: usize = 2;
+
 /// The entries in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Epochs(Vec<(LeaderEpoch, Offset)>);
@@ -78,6 +81,20 @@ impl Epochs {
         let after = self.0.partition_point(|(known, _)| *known <= epoch);
         let (known, _) = self.0.get(after.checked_sub(1)?)?;
         Some((*known, self.0.get(after).map(|(_, start)| *start)))
+    }
+
+    /// The offsets below `end` on both sides of the last changes of epoch.
+    pub(crate) fn last_boundaries(&self, end: Offset) -> impl Iterator<Item = Offset> {
+        let changes = self.0.iter().skip(1).rev().filter(move |(_, start)| *start <= end);
+        let offsets = changes.take(CHECKED_BOUNDARIES).flat_map(|(_, start)| [start - 1, *start]);
+        offsets.filter(move |offset| *offset < end)
+    }
+
+    /// The CRC of those offsets and their epochs.
+    pub(crate) fn boundaries_crc(&self, end: Offset) -> u32 {
+        let epoch = |offset| self.epoch_of(offset).map_or(0, |it| it.0.into());
+        let numbers = self.last_boundaries(end.saturating_sub(1)).flat_map(|it| [it, epoch(it)]);
+        numbers.fold(0, |crc, number| crc32c::crc32c_append(crc, &number.to_be_bytes()))
     }
 
     /// Whether the epoch of a record at `offset` is known.

@@ -81,6 +81,7 @@ pub use held::Held;
 pub use holes::Salvaged;
 pub use opening::{Expected, Recovery};
 pub use producer_state::Placement;
+pub use recovery_point::write_recovery_points;
 pub(crate) use recovery_point::{RECOVERY_POINT_FILE, RecoveryPoint};
 pub use retention::Retained;
 pub use scrub::{Damage, Scrubbed};
@@ -183,6 +184,8 @@ struct Writer {
     /// The last epoch has no records yet and is not in the checkpoint, which must be written
     /// before its first record.
     epoch_begun: bool,
+    /// A replay of the journal may overwrite the checkpoint of epochs.
+    has_journaled_epochs: bool,
     /// The name of the log's directory is durable. Not so for a log that never held anything:
     /// if the directory is lost, the next start makes the same log.
     anchored: bool,
@@ -191,7 +194,7 @@ struct Writer {
 /// The state that readers see.
 struct State {
     /// In order of offset, never empty. The last is the active segment.
-    slots: Vec<Slot>,
+    slots: Arc<Vec<Slot>>,
     start: Offset,
     end: Offset,
     synced: Offset,
@@ -205,6 +208,10 @@ struct State {
     unsynced: Unsynced,
     /// Some bytes of the active segment may be durable only in the journal.
     depends_on_journal: bool,
+    /// Journaled bytes whose writeback has not started.
+    dirty_bytes: u64,
+    /// Since the log was opened.
+    appended_bytes: u64,
     /// Everything below this offset is compacted.
     clean_to: Offset,
     /// `None` until it has been stored.
@@ -237,6 +244,11 @@ impl State {
     /// Index of the slot that holds `offset`, or would hold it.
     fn slot_of(&self, offset: Offset) -> usize {
         self.slots.partition_point(|slot| slot.segment.base <= offset).saturating_sub(1)
+    }
+
+    /// Readers share the list, which may be long. It is copied only if it changes meanwhile.
+    fn slots_mut(&mut self) -> &mut Vec<Slot> {
+        Arc::make_mut(&mut self.slots)
     }
 
     fn active(&self) -> &Slot {
@@ -300,6 +312,18 @@ impl Log {
         self.state.read().slots.iter().map(|slot| slot.size).sum()
     }
 
+    /// The number of segments.
+    #[must_use]
+    pub fn segment_count(&self) -> usize {
+        self.state.read().slots.len()
+    }
+
+    /// Bytes that were appended since the log was opened.
+    #[must_use]
+    pub fn appended_bytes(&self) -> u64 {
+        self.state.read().appended_bytes
+    }
+
     /// The current configuration.
     #[must_use]
     pub fn config(&self) -> LogConfig {
@@ -349,8 +373,11 @@ impl Log {
     }
 
     /// Durably writes the checkpoint of epochs. Every log writes this file first, so this is
-    /// also what makes its directory durable.
+    /// also what makes its directory durable. A caller that holds `gate` has left the journal.
     fn write_epochs(&self, writer: &mut Writer, epochs: &Epochs) -> Result<(), LogError> {
+        if writer.has_journaled_epochs {
+            self.leave_journal(writer)?;
+        }
         self.anchor(writer)?;
         let path = self.dir.join(EPOCHS_FILE);
         writer.epochs_stale = true;
@@ -402,7 +429,10 @@ impl Log {
         // The syncs below report a failed write.
         let _ = self.active_segment().file.release_space(false);
         self.sync()?;
-        self.sync_journaled()?;
+        self.sync_dependents()?;
+        // Waits for a deletion of segments, and for a recovery point that is being written.
+        let _shape = self.shape.lock();
+        self.points.lock().cancel();
         self.write_out(&writer);
         self.state.write().offline.get_or_insert_with(|| "it is closed".to_owned());
         Ok(())
@@ -412,6 +442,9 @@ impl Log {
     /// nothing when it is dropped, and is never restored from the journal.
     pub fn discard(&self) {
         self.state.write().offline.get_or_insert_with(|| "it is being deleted".to_owned());
+        self.points.lock().cancel();
+        let slots = self.state.read().slots.clone();
+        slots.iter().for_each(|slot| slot.segment.retire());
         if let Some(member) = &self.journal {
             // After a failure the journal opens no more logs, so none can inherit the records.
             let _ = member.journal.forget(&member.name);
@@ -435,9 +468,7 @@ impl Log {
             tracing::warn!(path = %path.display(), %error, "failed to write the leader epochs");
         }
         self.close_producers(&segment);
-        if let Err(error) = segment.index.lock().flush(self.vfs()) {
-            tracing::warn!(path = %segment.path.display(), %error, "failed to write the index");
-        }
+        segment.report_index_write(segment.index.lock().flush(self.vfs()));
     }
 }
 

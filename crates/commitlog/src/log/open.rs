@@ -63,11 +63,11 @@ impl Log {
         let vfs = shared.vfs();
         if let Some(slot) = blank(vfs, dir)? {
             let state = State::blank(slot);
-            let mut log = Self::of(shared, dir, config, state, false, Points::none());
+            let mut log = Self::of(shared, dir, config, state, false, Points::default());
             log.is_replica = set_aside.is_some();
             return Ok((log, Recovery::default()));
         }
-        let mut opening = Opening::find(vfs, dir, config, set_aside)?;
+        let mut opening = Opening::find(shared, dir, config, set_aside)?;
         let tail = match mode {
             OpenMode::Clean => match opening.clean_tail() {
                 Err(LogError::Corrupt { path, position, reason }) => {
@@ -92,7 +92,7 @@ impl Log {
         let Opening { start, slots, recovery, point, .. } = opening;
         recovery.report(dir);
         let state = State {
-            slots,
+            slots: Arc::new(slots),
             start,
             end,
             synced: end,
@@ -102,12 +102,16 @@ impl Log {
             generation: 0,
             unsynced: Unsynced::default(),
             depends_on_journal: false,
+            dirty_bytes: 0,
+            appended_bytes: 0,
             clean_to: compact::read_clean(shared.vfs(), dir, end)?,
             purge_horizon: compact::read_horizon(shared.vfs(), dir)?,
             uncleanable: false,
             offline: None,
         };
-        let mut log = Self::of(shared, dir, config, state, true, Points::of(point));
+        state.active().segment.flush_index_if_due(vfs);
+        let points = Points::new(point.map(|it| (it.segment, it.position)));
+        let mut log = Self::of(shared, dir, config, state, true, points);
         if set_aside.is_some() {
             log.is_replica = true;
             log.load_markers()?;
@@ -115,8 +119,6 @@ impl Log {
         }
         if let Some((offset, reason)) = &recovery.hole {
             log.record_damage(*offset, reason);
-        } else if recovery.segments_scanned > 0 {
-            log.keep_recovered();
         }
         Ok((log, recovery))
     }
@@ -129,7 +131,12 @@ impl Log {
         anchored: bool,
         points: Points,
     ) -> Self {
-        let writer = Writer { epochs_stale: false, epoch_begun: false, anchored };
+        let writer = Writer {
+            epochs_stale: false,
+            epoch_begun: false,
+            has_journaled_epochs: false,
+            anchored,
+        };
         Self {
             shared: Arc::clone(shared),
             dir: dir.to_owned(),
@@ -156,7 +163,7 @@ impl State {
     /// The end of a log that never held anything.
     fn blank(slot: Slot) -> Self {
         Self {
-            slots: vec![slot],
+            slots: Arc::new(vec![slot]),
             start: 0,
             end: 0,
             synced: 0,
@@ -166,6 +173,8 @@ impl State {
             generation: 0,
             unsynced: Unsynced::default(),
             depends_on_journal: false,
+            dirty_bytes: 0,
+            appended_bytes: 0,
             clean_to: 0,
             purge_horizon: None,
             uncleanable: false,

@@ -67,9 +67,7 @@ impl Opening<'_> {
 
     /// After a segment was scanned.
     pub(super) fn end_segment(&self, segment: &Segment) {
-        let mut index = segment.aborted.lock();
-        let seen = self.producers.as_ref().is_some_and(Producers::has_seen_transactions);
-        if let Err(error) = if seen { index.seal(self.vfs, &segment.file) } else { Ok(()) } {
+        if let Err(error) = segment.aborted.lock().flush(self.vfs) {
             tracing::warn!(
                 path = %segment.path.display(),
                 %error,
@@ -85,7 +83,8 @@ impl Opening<'_> {
         end: Offset,
     ) -> Result<(Producers, Option<Offset>), LogError> {
         let scanned = self.producers.take();
-        let of_segment = |at: &Offset| self.slots.iter().any(|slot| slot.segment.base == *at);
+        let of_segment =
+            |at: &Offset| self.slots.binary_search_by_key(at, |slot| slot.segment.base).is_ok();
         let (kept, gone): (Vec<Offset>, Vec<Offset>) =
             super::segment::bases(self.vfs, self.dir, snapshots::EXTENSION)?.into_iter().partition(
                 |at| {

@@ -13,7 +13,7 @@ use crate::log::START_FILE;
 use crate::log::epochs::Epochs;
 use crate::log::segment;
 
-use crate::log::recovery_point::At;
+use crate::log::recovery_point::{self, RecoveryPoint};
 use crate::log::segment::{Segment, remove_files};
 use crate::log::walk::HEADERS_CHUNK_BYTES;
 use crate::log::{EPOCHS_FILE, Slot};
@@ -22,9 +22,6 @@ use crate::vfs::Vfs;
 use ottla_proto::{LeaderEpoch, Offset};
 use std::path::Path;
 use std::sync::Arc;
-
-/// Followers diverge in the last epochs. The scrubber checks the older ones.
-const CHECKED_BOUNDARIES: usize = 2;
 
 /// What a node knows about a replica's log from other sources.
 #[derive(Clone, Copy, Debug, Default)]
@@ -51,19 +48,19 @@ pub(super) struct Opening<'a> {
     pub(super) recovery: Recovery,
     /// The producers' state after the scanned part; `None` if nothing was scanned.
     pub(super) producers: Option<Producers>,
-    /// The recovery point at which the scan began.
-    pub(super) point: Option<At>,
+    pub(super) point: Option<RecoveryPoint>,
     /// Where truncated bytes are kept, if the log is a partition's replica.
     pub(super) set_aside: Option<&'a Path>,
 }
 
 impl<'a> Opening<'a> {
     pub(super) fn find(
-        vfs: &'a dyn Vfs,
+        shared: &'a crate::Shared,
         dir: &'a Path,
         config: LogConfig,
         set_aside: Option<&'a Path>,
     ) -> Result<Self, LogError> {
+        let vfs = shared.vfs();
         compact::settle(vfs, dir)?;
         let mut bases = segment::bases(vfs, dir, "log")?;
         let recorded = read_start(vfs, dir)?;
@@ -93,11 +90,19 @@ impl<'a> Opening<'a> {
             this.remove(*base)?;
         }
         for base in &bases[first..] {
-            let segment = Segment::open(vfs, dir, *base, false)?;
+            let segment = Segment::open(vfs, dir, *base)?;
             let size = segment.file_len()?;
+            if Some(base) != bases.last() {
+                segment.unpin(&shared.files);
+            }
             this.slots.push(Slot { segment: Arc::new(segment), size });
         }
+        this.point = recovery_point::load(vfs, dir, this.slots.last())?;
         Ok(this)
+    }
+
+    pub(super) fn discard_point(&mut self) -> Result<(), LogError> {
+        self.point.take().map_or(Ok(()), |_| recovery_point::remove_durably(self.vfs, self.dir))
     }
 
     pub(super) fn remove(&self, base: Offset) -> Result<(), LogError> {
@@ -127,6 +132,7 @@ impl<'a> Opening<'a> {
     pub(super) fn settle_start(&mut self, end: Offset) -> Result<Offset, LogError> {
         if end < self.start {
             // A reset was interrupted after it had recorded its start.
+            self.discard_point()?;
             while let Some(slot) = self.slots.pop() {
                 self.remove(slot.segment.base)?;
             }
@@ -191,9 +197,11 @@ impl<'a> Opening<'a> {
 
     /// Whether the readable batches on both sides of the last changes of epoch agree with `epochs`.
     fn confirms_last_boundaries(&self, epochs: &Epochs, end: Offset) -> bool {
-        let boundaries = epochs.iter().skip(epochs.len().saturating_sub(CHECKED_BOUNDARIES).max(1));
-        let offsets = boundaries.flat_map(|(_, start)| [start - 1, start]);
-        offsets.filter(|offset| (self.start..end).contains(offset)).all(|offset| {
+        let confirmed = self.point.as_ref().filter(|point| {
+            point.extension.is_some_and(|it| it.boundaries_crc == epochs.boundaries_crc(point.next))
+        });
+        let from = self.start.max(confirmed.map_or(0, |point| point.next.saturating_sub(1)));
+        epochs.last_boundaries(end).filter(|offset| *offset >= from).all(|offset| {
             let stored = self.stored_epoch(offset).ok().flatten();
             stored.is_none() || stored == epochs.epoch_of(offset)
         })

@@ -52,7 +52,9 @@ impl Log {
             }
             self.read_slot(view, from..limit, max_bytes)
         });
-        if let Err(error @ (LogError::Corrupt { .. } | LogError::Io { .. })) = &read {
+        if let Err(error @ (LogError::Corrupt { .. } | LogError::Io { .. })) = &read
+            && !error.is_transient()
+        {
             self.record_damage(from, error);
         }
         read
@@ -185,10 +187,27 @@ impl Log {
                 View { slots, start: state.start, end: state.end, generation: state.generation }
             };
             let result = body(&view);
-            if self.state.read().generation == view.generation {
+            if !self.was_overtaken(view.generation, &view.slots, &result) {
                 return result;
             }
         }
+    }
+
+    /// Whether a read of `slots` must be repeated, because the log has changed under it.
+    pub(super) fn was_overtaken<T>(
+        &self,
+        generation: u64,
+        slots: &[Slot],
+        result: &Result<T, LogError>,
+    ) -> bool {
+        let state = self.state.read();
+        let is_gone = |slot: &Slot| {
+            !std::sync::Arc::ptr_eq(
+                &slot.segment,
+                &state.slots[state.slot_of(slot.segment.base)].segment,
+            )
+        };
+        state.generation != generation || (result.is_err() && slots.iter().any(is_gone))
     }
 
     fn read_slot(

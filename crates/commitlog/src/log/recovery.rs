@@ -12,7 +12,6 @@
 
 use super::epochs::Epochs;
 use super::index::Index;
-use super::recovery_point::{self, At};
 use super::segment::{Cursor, log_path};
 use super::walk::{SCAN_CHUNK_BYTES, WalkedBatch};
 use super::{Slot, evidence, salvage, torn};
@@ -34,23 +33,27 @@ pub(super) fn recover(opening: &mut Opening<'_>, expected: Expected) -> Result<T
     // A name may be visible and not durable, if its directory's sync failed or was never
     // reached.
     opening.sync_dir()?;
-    opening.drop_unfounded()?;
+    if opening.point.is_none() {
+        opening.drop_unfounded()?;
+    }
     let Some(mut slot) = opening.slots.last().cloned() else {
         return Ok(Tail { end: opening.start, seen: None, last_epoch: None });
     };
-    // Data that a crash left in the page cache counts only once it is synced; data that a
-    // failed sync left there never does.
-    sync(&slot)?;
-    if let Err(error) = slot.segment.file.drop_clean_cache() {
-        tracing::warn!(
-            path = %slot.segment.path.display(),
-            %error,
-            "failed to drop the page cache; recovery may read cached data"
-        );
+    slot.segment.pin()?;
+    if opening.point.as_ref().is_none_or(|point| point.position < slot.size) {
+        // Data that a crash left in the page cache counts only once it is synced; data that a
+        // failed sync left there never does.
+        sync(&slot)?;
+        if let Err(error) = slot.segment.file.drop_clean_cache() {
+            tracing::warn!(
+                path = %slot.segment.path.display(),
+                %error,
+                "failed to drop the page cache; recovery may read cached data"
+            );
+        }
+        slot.size = slot.segment.file_len()?;
     }
-    slot.size = slot.segment.file_len()?;
     let begin = begin(opening, &slot)?;
-    opening.begin_segment(&slot.segment)?;
     let mut seen = Epochs::default();
     let begun_at = begin.good_bytes;
     let scan = match opening.set_aside {
@@ -137,31 +140,31 @@ fn has_torn_tail(Slot { segment, size }: &Slot, scan: &Scan) -> Result<bool, Log
 /// Where the scan of the last segment begins, with its indexes and the producers' state up to
 /// there.
 fn begin(opening: &mut Opening<'_>, slot: &Slot) -> Result<Scan, LogError> {
-    let Slot { segment, size } = slot;
-    let interval = opening.config.index_interval_bytes;
-    if let Some(point) = recovery_point::read(opening.vfs, opening.dir, segment, *size) {
-        match segment.truncate_index(opening.vfs, point.position, point.next, interval) {
+    let (vfs, segment, interval) =
+        (opening.vfs, &slot.segment, opening.config.index_interval_bytes);
+    if let Some(point) = opening.point.as_mut().filter(|point| point.position <= slot.size) {
+        let aborted = point.extension.map(|it| it.aborted).unwrap_or_default();
+        let restored = match segment.truncate_index(vfs, point.position, point.next, interval) {
             Ok(()) => {
-                opening.point = Some(At::of(&point));
-                opening.producers = Some(point.producers);
-                let epoch = Some(point.epoch);
-                let good_bytes = point.position;
-                return Ok(Scan { next: point.next, epoch, good_bytes, bad: None });
+                segment.aborted.lock().restore(vfs, aborted).map_err(|error| error.to_string())
             }
-            // An older release, which has no recovery points, has written since.
-            Err(LogError::Corrupt { position, reason, .. }) => {
-                let path = segment.path.display();
-                tracing::warn!(
-                    %path,
-                    position,
-                    reason,
-                    "the recovery point does not match the log"
-                );
-            }
+            Err(LogError::Corrupt { reason, .. }) => Err(reason),
             Err(error) => return Err(error),
-        }
+        };
+        let Err(reason) = restored else {
+            opening.producers = Some(std::mem::take(&mut point.producers));
+            return Ok(Scan {
+                next: point.next,
+                epoch: Some(point.epoch),
+                good_bytes: point.position,
+                bad: None,
+            });
+        };
+        tracing::warn!(path = %segment.path.display(), reason, "the recovery point does not match the log");
     }
+    opening.discard_point()?;
     opening.begin_producers(segment.base)?;
+    opening.begin_segment(segment)?;
     *segment.index.lock() = Index::empty(&segment.path);
     Ok(Scan { next: segment.base, epoch: None, good_bytes: 0, bad: None })
 }

@@ -1,20 +1,16 @@
-//! The recovery point: a position in the active segment up to which everything was whole and
+//! The recovery point: a position in the active segment up to which everything was intact and
 //! synced, and what a scan of that part would have found. Recovery starts there.
-//!
-//! ```text
-//! recovery-point: version u8 · segment u64 · position u64 · offset u64 · epoch u32 ·
-//! the producers' state at that offset; all big-endian, with the CRC of a checkpoint
-//! ```
+//! `docs/formats.md` has the format.
 //!
 //! It is a hint: if it is missing, damaged or of another segment, the whole segment is read.
 //! It is removed before the part that it covers can change.
 
-use super::segment::Segment;
-use super::{Log, State};
+use super::txn_index::TxnPrefix;
+use super::{Log, Slot};
 use crate::LogError;
-use crate::checkpoint;
+use crate::checkpoint::{self, temporary_path};
 use crate::producers::Producers;
-use crate::vfs::Vfs;
+use crate::vfs::{Vfs, VfsFile};
 use bytes::{Buf as _, BufMut as _};
 use ottla_proto::{LeaderEpoch, Offset};
 use std::io;
@@ -23,40 +19,25 @@ use std::sync::Arc;
 
 pub(crate) const RECOVERY_POINT_FILE: &str = "recovery-point";
 
-const VERSION: u8 = 1;
-
-/// Bytes before the producers' state.
-const HEADER_LEN: usize = 29;
-
-/// After a scan, a new recovery point is written if it covers at least this fraction of the
-/// usual distance between two: some megabytes.
-const RECOVERED_AGAIN: u64 = 16;
-
-/// The position of a recovery point.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct At {
-    segment: Offset,
-    position: u64,
-}
+/// A segment's base offset, and a byte in it.
+pub(super) type Position = (Offset, u64);
 
 /// The recovery points of a log.
+#[derive(Default)]
 pub(super) struct Points {
-    /// Upper bound of the position of the one on disk.
-    written: At,
-    /// The next one to be written. What it covers is synced.
-    next: Option<RecoveryPoint>,
+    /// The one on disk.
+    written: Option<Position>,
+    /// The one in the temporary file, which is valid once everything is synced.
+    staged: Option<Position>,
 }
 
 impl Points {
-    /// There is none on disk.
-    pub(super) fn none() -> Self {
-        Self { written: At { segment: 0, position: 0 }, next: None }
+    pub(super) fn new(written: Option<Position>) -> Self {
+        Self { written, staged: None }
     }
 
-    /// The position of the one on disk, if it was read.
-    pub(super) fn of(found: Option<At>) -> Self {
-        let unknown = At { segment: Offset::MAX, position: u64::MAX };
-        Self { written: found.unwrap_or(unknown), next: None }
+    pub(super) fn cancel(&mut self) {
+        self.staged = None;
     }
 }
 
@@ -68,144 +49,172 @@ pub(crate) struct RecoveryPoint {
     pub(crate) next: Offset,
     /// Leader epoch of the last batch before it.
     pub(super) epoch: LeaderEpoch,
+    /// From version 2.
+    pub(super) extension: Option<Extension>,
     pub(crate) producers: Producers,
 }
 
-impl RecoveryPoint {
-    /// A recovery point at the current end. `None` if a scan would find more than it can hold:
-    /// aborted transactions.
-    fn now(state: &State) -> Option<Self> {
-        let active = state.active();
-        if active.size == 0 || state.producers.has_seen_transactions() {
-            return None;
-        }
-        Some(Self {
-            segment: active.segment.base,
-            position: active.size,
-            next: state.end,
-            epoch: state.epochs.epoch_of(state.end.checked_sub(1)?)?,
-            producers: state.producers.clone(),
-        })
-    }
+#[derive(Clone, Copy)]
+pub(super) struct Extension {
+    pub(super) aborted: TxnPrefix,
+    /// Confirms the checkpoint of epochs without reading old batches.
+    pub(super) boundaries_crc: u32,
+}
 
+impl RecoveryPoint {
     fn encode(&self) -> Vec<u8> {
-        let producers = self.producers.encode(self.next);
-        let mut bytes = Vec::with_capacity(HEADER_LEN + producers.len());
-        bytes.put_u8(VERSION);
+        let mut bytes = vec![if self.extension.is_some() { 2 } else { 1 }];
         bytes.put_u64(self.segment);
         bytes.put_u64(self.position);
         bytes.put_u64(self.next);
         bytes.put_u32(self.epoch.0);
-        bytes.extend(producers);
+        if let Some(Extension { aborted, boundaries_crc }) = self.extension {
+            bytes.extend(
+                [aborted.entries, aborted.crc, boundaries_crc].map(u32::to_be_bytes).as_flattened(),
+            );
+        }
+        bytes.extend(self.producers.encode(self.next));
         bytes
     }
 
     pub(crate) fn decode(mut bytes: &[u8]) -> Option<Self> {
-        if bytes.len() < HEADER_LEN || bytes.get_u8() != VERSION {
-            return None;
-        }
-        let (segment, position, next) = (bytes.get_u64(), bytes.get_u64(), bytes.get_u64());
-        let epoch = LeaderEpoch(bytes.get_u32());
+        let version = bytes.try_get_u8().ok()?;
+        let mut long = || bytes.try_get_u64().ok();
+        let (segment, position, next) = (long()?, long()?, long()?);
+        let mut word = || bytes.try_get_u32().ok();
+        let epoch = LeaderEpoch(word()?);
+        let extension = match version {
+            1 => None,
+            2 => Some(Extension {
+                aborted: TxnPrefix { entries: word()?, crc: word()? },
+                boundaries_crc: word()?,
+            }),
+            _ => return None,
+        };
         let producers = Producers::decode(bytes, next).ok()?;
-        Some(Self { segment, position, next, epoch, producers })
+        Some(Self { segment, position, next, epoch, extension, producers })
     }
 }
 
-/// The recovery point on disk, if it is valid for this segment of `size` bytes.
-pub(super) fn read(
+/// The recovery point on disk, if it is within `last`. Any other is removed, because it would seem
+/// valid once the log has grown.
+pub(super) fn load(
     vfs: &dyn Vfs,
     dir: &Path,
-    segment: &Segment,
-    size: u64,
-) -> Option<RecoveryPoint> {
-    let bytes = checkpoint::read(vfs, &dir.join(RECOVERY_POINT_FILE)).ok()??;
-    let point = RecoveryPoint::decode(&bytes)?;
-    (point.segment == segment.base && (1..=size).contains(&point.position)).then_some(point)
+    last: Option<&Slot>,
+) -> Result<Option<RecoveryPoint>, LogError> {
+    let Some(bytes) = checkpoint::read(vfs, &dir.join(RECOVERY_POINT_FILE)).transpose() else {
+        return Ok(None);
+    };
+    match bytes.ok().and_then(|bytes| RecoveryPoint::decode(&bytes)).zip(last) {
+        Some((point, last))
+            if point.segment == last.segment.base && (1..=last.size).contains(&point.position) =>
+        {
+            Ok(Some(point))
+        }
+        _ => remove_durably(vfs, dir).map(|()| None),
+    }
 }
 
-impl At {
-    pub(super) fn of(point: &RecoveryPoint) -> Self {
-        Self { segment: point.segment, position: point.position }
+pub(super) fn remove_durably(vfs: &dyn Vfs, dir: &Path) -> Result<(), LogError> {
+    let path = dir.join(RECOVERY_POINT_FILE);
+    match vfs.remove_file(&path).and_then(|()| vfs.sync_dir(dir)) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            Err(LogError::io("remove", &path, error))
+        }
+        _ => Ok(()),
     }
+}
 
-    /// Bytes of the active segment after this position.
-    fn behind(self, state: &State) -> u64 {
-        let active = state.active();
-        let before = if self.segment == active.segment.base { self.position } else { 0 };
-        active.size.saturating_sub(before)
+/// Moves the recovery point of each log to its end, while appends continue. The files of all logs are
+/// written before any is synced, so that they share the file system's commits. Calls for one log must
+/// not overlap.
+///
+/// Returns whether all succeeded. A log goes offline only if its segment fails.
+pub fn write_recovery_points(logs: &[&Log]) -> bool {
+    let staged = Vec::from_iter(logs.iter().map(|log| log.stage_recovery_point()));
+    let synced = Vec::from_iter(logs.iter().zip(staged).map(|(log, files)| {
+        files?.iter().try_for_each(|file| file.sync_data())?;
+        let _gate = log.gate.lock();
+        log.sync_beside_journal().map_err(io::Error::other)
+    }));
+    let published = Vec::from_iter(
+        logs.iter()
+            .zip(synced)
+            .map(|(log, synced)| synced.and_then(|()| log.publish_recovery_point())),
+    );
+    let mut all_succeeded = true;
+    for (log, published) in logs.iter().zip(published) {
+        if let Err(error) = published.and_then(|()| log.vfs().sync_dir(&log.dir)) {
+            tracing::warn!(dir = %log.dir.display(), %error, "failed to write the recovery point");
+            all_succeeded = false;
+        }
     }
+    all_succeeded
 }
 
 impl Log {
-    /// The recovery point that is valid once the current contents are synced, if one is due.
-    pub(super) fn next_recovery_point(&self) -> Option<RecoveryPoint> {
-        // If one is being written, the next can wait.
-        let written = self.points.try_lock()?.written;
-        let state = self.state.read();
-        let due = written.behind(&state) >= self.config().recovery_point_bytes;
-        due.then(|| RecoveryPoint::now(&state))?
-    }
-
-    /// Called once its contents are synced. The caller holds the gate.
-    pub(super) fn propose_recovery_point(&self, point: Option<RecoveryPoint>) {
-        if let (Some(point), Some(mut points)) = (point, self.points.try_lock()) {
-            points.next = Some(point);
-        }
-    }
-
-    /// Whether [`Log::write_recovery_point`] has something to write.
+    /// The bytes that a new recovery point would save a recovery from reading.
     #[must_use]
-    pub fn has_recovery_point(&self) -> bool {
-        self.points.try_lock().is_some_and(|points| points.next.is_some())
-    }
-
-    /// Writes a recovery point if the log has grown by
-    /// [`crate::LogConfig::recovery_point_bytes`]. Periodic maintenance should call this.
-    /// Appends and syncs do not wait for it.
-    pub fn write_recovery_point(&self) {
-        let mut points = self.points.lock();
-        let Some(point) = points.next.take() else { return };
-        let written = self.sync_indexes().and_then(|()| {
-            let path = self.dir.join(RECOVERY_POINT_FILE);
-            checkpoint::write_atomically(self.vfs(), &path, &point.encode())
-        });
-        match written {
-            Ok(()) => points.written = At::of(&point),
-            Err(error) => {
-                tracing::warn!(
-                    dir = %self.dir.display(),
-                    %error,
-                    "failed to write the recovery point"
-                );
-                // It may have been written all the same.
-                points.written = points.written.max(At::of(&point));
-            }
+    pub fn bytes_to_recover(&self) -> u64 {
+        let written = self.points.lock().written;
+        // A scan must find known damage again.
+        let is_damaged = self.has_lost_producers() || !self.damage.lock().is_empty();
+        let (is_extended, state) = (self.config().extends_recovery_points, self.state.read());
+        let lacks_format = !is_extended && state.producers.has_seen_transactions();
+        if is_damaged || lacks_format || state.offline.is_some() || state.start == state.end {
+            return 0;
         }
+        state.active().size.saturating_sub(written.map_or(0, |(_, position)| position))
     }
 
-    /// Syncs the active segment's indexes, as far as they are written.
-    fn sync_indexes(&self) -> io::Result<()> {
-        let active = Arc::clone(&self.state.read().active().segment);
-        active.index.lock().write(self.vfs())?;
-        // Appends need the lock, so it is not held for the syncs.
-        for extension in ["index", "timeindex"] {
-            self.vfs().open(&active.path.with_extension(extension))?.sync_data()?;
+    /// Returns the files to sync, besides the segment.
+    fn stage_recovery_point(&self) -> io::Result<Vec<Arc<dyn VfsFile>>> {
+        let (gate, vfs) = (self.gate.lock(), self.vfs());
+        self.points.lock().cancel();
+        if self.bytes_to_recover() == 0 {
+            return Ok(Vec::new());
         }
-        Ok(())
-    }
-
-    /// After a scan, when everything is synced: lets the next one start later.
-    pub(super) fn keep_recovered(&self) {
-        let point = {
-            let (mut points, state) = (self.points.lock(), self.state.read());
-            let worth = (self.config().recovery_point_bytes / RECOVERED_AGAIN).max(1);
-            points.next =
-                RecoveryPoint::now(&state).filter(|_| points.written.behind(&state) >= worth);
-            points.next.is_some()
+        let (mut points, segment) = (self.points.lock(), self.active_segment());
+        let (mut index, is_extended) =
+            (segment.aborted.lock(), self.config().extends_recovery_points);
+        let (aborted, txn_file) = index.prefix(vfs)?.unzip();
+        let state = self.state.read();
+        let is_possible =
+            state.offline.is_none() && (is_extended || !state.producers.has_seen_transactions());
+        let Some(epoch) = state.epochs.epoch_of(state.end - 1).filter(|_| is_possible) else {
+            return Ok(Vec::new());
         };
-        if point {
-            self.write_recovery_point();
-        }
+        let extension = Extension {
+            aborted: aborted.unwrap_or_default(),
+            boundaries_crc: state.epochs.boundaries_crc(state.end),
+        };
+        let point = RecoveryPoint {
+            segment: segment.base,
+            position: state.active().size,
+            next: state.end,
+            epoch,
+            extension: is_extended.then_some(extension),
+            producers: state.producers.clone(),
+        };
+        drop((state, index));
+        let indexes = segment.write_index(vfs, self.config().index_interval_bytes)?;
+        let mut files = Vec::from_iter(indexes.into_iter().chain(txn_file));
+        let path = temporary_path(&self.dir.join(RECOVERY_POINT_FILE));
+        files.push(checkpoint::write_in_place(vfs, &path, &point.encode())?);
+        points.staged = Some((point.segment, point.position));
+        drop((points, gate));
+        self.start_writeback().map_err(io::Error::other)?;
+        files.iter().for_each(|file| file.start_writeback());
+        Ok(files)
+    }
+
+    fn publish_recovery_point(&self) -> io::Result<()> {
+        let (mut points, path) = (self.points.lock(), self.dir.join(RECOVERY_POINT_FILE));
+        let Some(staged) = points.staged.take() else { return Ok(()) };
+        // A rename that fails may still take effect.
+        points.written = Some(staged);
+        self.vfs().rename(&temporary_path(&path), &path)
     }
 
     /// Before the log is cut at this position: removes a recovery point that covers more.
@@ -215,33 +224,11 @@ impl Log {
         position: u64,
     ) -> Result<(), LogError> {
         let mut points = self.points.lock();
-        points.next = None;
-        if points.written > (At { segment, position }) {
-            self.remove_recovery_point()?;
-            self.sync_dir()?;
-            points.written = Points::none().written;
+        points.cancel();
+        if points.written > Some((segment, position)) {
+            remove_durably(self.vfs(), &self.dir).map_err(|error| self.offline(error))?;
+            points.written = None;
         }
         Ok(())
-    }
-
-    /// Before the active segment is finished: from then on it may be compacted, or rewritten
-    /// after a truncation. The caller syncs the directory.
-    pub(super) fn end_recovery_points(&self) -> Result<(), LogError> {
-        let mut points = self.points.lock();
-        points.next = None;
-        if points.written > Points::none().written {
-            self.remove_recovery_point()?;
-        }
-        Ok(())
-    }
-
-    fn remove_recovery_point(&self) -> Result<(), LogError> {
-        let path = self.dir.join(RECOVERY_POINT_FILE);
-        match self.vfs().remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                Err(self.offline(LogError::io("remove", &path, error)))
-            }
-            _ => Ok(()),
-        }
     }
 }

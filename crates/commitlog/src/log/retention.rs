@@ -13,8 +13,8 @@ use super::{Held, Log, Slot};
 use crate::{LogError, Retention};
 use ottla_proto::Offset;
 
-/// Most segments deleted by one call. Removing a large file can take milliseconds, and appends
-/// wait meanwhile.
+/// Most segments deleted by one call. Removing a large file can take milliseconds, and a
+/// truncation waits meanwhile.
 const MAX_SEGMENTS_PER_CALL: usize = 32;
 
 /// The result of [`Log::retain`].
@@ -134,7 +134,7 @@ impl Log {
         if plan.segments == 0 {
             return Ok(done);
         }
-        let mut writer = self.writer.lock();
+        let writer = self.writer.lock();
         let stale = {
             let state = self.state.read();
             // The log was truncated, or has grown, since it was examined. Only the active
@@ -151,7 +151,7 @@ impl Log {
         if plan.active {
             self.roll()?;
         }
-        self.raise_start(&mut writer, plan.start)?;
+        self.raise_start(writer, plan.start)?;
         (done.segments, done.bytes) = (plan.segments as u32, plan.bytes);
         tracing::info!(
             dir = %self.dir.display(), segments = plan.segments, bytes = plan.bytes,

@@ -47,7 +47,7 @@ impl Log {
         if active.size == 0 {
             return Ok(active);
         }
-        let entries = active.segment.index.lock().resident_len();
+        let entries = active.segment.index.lock().len();
         let first = match active.segment.first_timestamp(active.size) {
             // Writes continue in a new segment while this one is repaired.
             Err(error) if self.note_corruption(&error) => return self.roll(),
@@ -95,19 +95,20 @@ impl Log {
         self.sync_active(&active.segment)?;
         active.segment.finish_index(self.vfs());
         self.seal_aborted(&active.segment)?;
-        self.end_recovery_points()?;
+        // A sealed segment may be compacted, or rewritten after a truncation.
+        self.forget_recovery_point(0, 0)?;
         let segment = Segment::create(self.vfs(), &self.dir, end)
             .map_err(|error| self.offline_unless_full(error))?;
         self.take_snapshot(end);
         self.sync_dir()?;
         let slot = Slot { segment: Arc::new(segment), size: 0 };
         self.publish_slot(&mut self.state.write(), slot.clone());
-        active.segment.index.lock().forget();
+        active.segment.unpin(&self.shared.files);
         Ok(slot)
     }
 
     fn publish_slot(&self, state: &mut State, slot: Slot) {
         assert_eq!(slot.segment.base, state.end, "a segment starts at the log end");
-        state.slots.push(slot);
+        state.slots_mut().push(slot);
     }
 }

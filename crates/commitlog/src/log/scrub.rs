@@ -10,6 +10,9 @@ use ottla_proto::Offset;
 use std::collections::BTreeSet;
 use std::io::ErrorKind::NotFound;
 
+/// Linux evicts a folio only if the range covers all of it.
+const MAX_FOLIO_BYTES: u64 = 2 * 1024 * 1024;
+
 /// A damaged segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
@@ -56,14 +59,29 @@ impl Log {
             verify(&current)
         });
         let batches = verified.unwrap_or_else(|error| {
-            if !matches!(error, LogError::OutOfRange { .. }) && self.offline_reason().is_none() {
+            if !matches!(error, LogError::OutOfRange { .. })
+                && !error.is_transient()
+                && self.offline_reason().is_none()
+            {
                 self.record_damage(from, &error);
             }
             Bytes::new()
         });
         let last = batch_headers(&batches).filter_map(Result::ok).last();
         let next = last.map_or(end, |(header, _)| header.next_offset());
+        self.evict_scrubbed(&slot, next, batches.len() as u64);
         Some(Scrubbed { next, bytes: batches.len() as u64 })
+    }
+
+    /// Keeps a pass over terabytes from displacing what consumers read from the page cache.
+    fn evict_scrubbed(&self, slot: &Slot, next: Offset, bytes: u64) {
+        let interval = self.config().index_interval_bytes;
+        if bytes > 0
+            && let Ok(found) = slot.segment.locate(self.vfs(), next, slot.size, interval)
+        {
+            let end = found.map_or(slot.size, |(_, position)| position);
+            slot.segment.file.evict(end.saturating_sub(bytes + MAX_FOLIO_BYTES)..end);
+        }
     }
 
     /// The last offset of each sealed segment. Scrubbing these finds lost and shortened files.

@@ -1,11 +1,13 @@
 //! One segment: a file of whole batches, named by its first offset, and the indexes beside it.
 
-use super::index::{Index, OffsetEntry, TimeEntry};
+use super::index::{self, Index, TimeEntry};
 use super::segment_file::SegmentFile;
 use super::txn_index::TxnIndex;
 use super::walk::{HEADERS_CHUNK_BYTES, LOOKUP_CHUNK_BYTES, SCAN_CHUNK_BYTES, Walker};
 use crate::LogError;
+use crate::error::is_transient;
 use crate::format::{BatchHeader, check_batch};
+use crate::shared::FileCache;
 use crate::vfs::{Vfs, VfsFile};
 use ottla_proto::Offset;
 use parking_lot::Mutex;
@@ -139,18 +141,37 @@ impl Segment {
     }
 
     /// Opens an existing segment without reading its index.
-    pub(super) fn open(
-        vfs: &dyn Vfs,
-        dir: &Path,
-        base: Offset,
-        read_only: bool,
-    ) -> Result<Self, LogError> {
+    pub(super) fn open(vfs: &dyn Vfs, dir: &Path, base: Offset) -> Result<Self, LogError> {
         let path = log_path(dir, base);
-        let file = if read_only { vfs.open_read_only(&path) } else { vfs.open(&path) };
-        let file = file.map_err(|error| LogError::io("open", &path, error))?;
+        let file = vfs.open(&path).map_err(|error| LogError::io("open", &path, error))?;
         let index = Mutex::new(Index::on_disk(&path));
         let aborted = Mutex::new(TxnIndex::on_disk(&path));
         Ok(Self { index, aborted, ..Self::of_file(dir, base, file) })
+    }
+
+    /// Lets the cache close the file of a sealed segment.
+    pub(super) fn unpin(&self, cache: &Arc<FileCache>) {
+        self.file.handle.unpin(cache, &self.path);
+    }
+
+    /// Must precede a change of a sealed segment.
+    pub(super) fn pin(&self) -> Result<(), LogError> {
+        self.file.handle.pin().map_err(|error| LogError::io("open", &self.path, error))
+    }
+
+    /// Keeps remaining readers from using the segment's file names, which others may take.
+    pub(super) fn retire(&self) {
+        self.file.handle.retire();
+        self.index.lock().detach();
+    }
+
+    /// Fails unless `error` is a reason to rebuild an index.
+    pub(super) fn check_rebuildable(&self, error: io::Error) -> Result<io::Error, LogError> {
+        if is_transient(&error) {
+            Err(LogError::io("open an index", &self.path, error))
+        } else {
+            Ok(error)
+        }
     }
 
     pub(super) fn check_current(&self) -> Result<(), LogError> {
@@ -226,9 +247,7 @@ impl Segment {
         interval: u32,
     ) -> Result<Walker<'_>, LogError> {
         let relative = u32::try_from(target.saturating_sub(self.base)).unwrap_or(u32::MAX);
-        // The lock is not held while the segment is read, because appends need it.
-        let found = self.index.lock().floor(vfs, relative);
-        match found {
+        match index::floor(&self.index, vfs, relative) {
             Ok(None) => return Ok(self.walk(0, size, LOOKUP_CHUNK_BYTES)),
             Ok(Some(entry)) => {
                 let position = u64::from(entry.position);
@@ -246,18 +265,17 @@ impl Segment {
                 tracing::warn!(path = %self.path.display(), position, "index entry does not match");
             }
             Err(error) => {
+                let error = self.check_rebuildable(error)?;
                 tracing::warn!(path = %self.path.display(), %error, "index cannot be used");
             }
         }
-        let mut index = self.index.lock();
-        self.rebuild(vfs, &mut index, size, interval)?;
-        let entry = index.floor(vfs, relative).ok().flatten();
+        self.rebuild(vfs, &mut self.index.lock(), size, interval)?;
+        let entry = index::floor(&self.index, vfs, relative).ok().flatten();
         let from = entry.map_or(0, |entry| u64::from(entry.position));
         Ok(self.walk(from, size, LOOKUP_CHUNK_BYTES))
     }
 
-    /// Rebuilds the indexes from the batch headers. Those of a finished segment are written
-    /// whole; those of the active one stay in memory.
+    /// Rebuilds the indexes from the batch headers.
     pub(super) fn rebuild(
         &self,
         vfs: &dyn Vfs,
@@ -266,24 +284,50 @@ impl Segment {
         interval: u32,
     ) -> Result<(), LogError> {
         tracing::info!(path = %self.path.display(), "rebuilding the indexes");
-        let finished = index.is_on_disk();
+        // The segment may have grown since the caller looked.
+        let size = size.max(index.size);
         let mut rebuilt = Index::empty(&self.path);
         self.note_from(&mut rebuilt, 0, size, interval)?;
         rebuilt.detached = index.detached;
         *index = rebuilt;
-        if index.detached {
-            return Ok(());
-        }
-        let written = if finished { index.write_whole(vfs) } else { index.flush(vfs) };
-        match written {
-            Ok(()) if finished => index.forget(),
-            Ok(()) => {}
-            // Derived data: if the disk refuses it, the next start reads headers instead.
-            Err(error) => {
-                tracing::warn!(path = %self.path.display(), %error, "failed to write the index");
-            }
+        if !index.detached {
+            self.report_index_write(index.write_whole(vfs));
         }
         Ok(())
+    }
+
+    /// An index is derived data, so a failed write costs only a rebuild.
+    pub(super) fn report_index_write(&self, written: io::Result<()>) {
+        if let Err(error) = written {
+            tracing::warn!(path = %self.path.display(), %error, "failed to write the index");
+        }
+    }
+
+    /// Writes and returns the active segment's indexes. Rebuilds them if a file was removed.
+    pub(super) fn write_index(
+        &self,
+        vfs: &dyn Vfs,
+        interval: u32,
+    ) -> io::Result<[Arc<dyn VfsFile>; 2]> {
+        let mut index = self.index.lock();
+        match index.write(vfs) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                self.rebuild(vfs, &mut index, 0, interval).map_err(io::Error::other)?;
+                index.write(vfs)
+            }
+            written => written,
+        }
+    }
+
+    /// Limits the memory of the active segment's indexes.
+    pub(super) fn flush_index_if_due(&self, vfs: &dyn Vfs) {
+        let mut index = self.index.lock();
+        // The write that seals the segment reports a lasting error.
+        if index.is_flush_due()
+            && let Err(error) = index.flush(vfs)
+        {
+            tracing::debug!(path = %self.path.display(), %error, "failed to write the index");
+        }
     }
 
     /// Notes the batches from `position` to `size` in `index`. No CRC covers their offsets,
@@ -333,7 +377,7 @@ impl Segment {
 
     /// The last batch's header, by the index and a short walk; `None` for an empty segment.
     /// The walk must end exactly at `size`, and offsets must continue each other from the log
-    /// start on. Leaves the indexes in memory.
+    /// start on. Prepares the indexes for appends.
     pub(super) fn tail(
         &self,
         vfs: &dyn Vfs,
@@ -342,19 +386,7 @@ impl Segment {
         interval: u32,
     ) -> Result<Option<BatchHeader>, LogError> {
         let loaded = self.index.lock().load(vfs, size);
-        let from = match loaded {
-            Ok((last, largest)) if self.entries_hold(vfs, last, largest, size, interval)? => {
-                last.map_or(0, |entry| u64::from(entry.position))
-            }
-            loaded => {
-                if loaded.is_ok() {
-                    tracing::warn!(path = %self.path.display(), "index does not match");
-                }
-                *self.index.lock() = Index::empty(&self.path);
-                0
-            }
-        };
-        let noted = self.note_from(&mut self.index.lock(), from, size, interval)?;
+        let noted = self.resume_index(vfs, loaded, size, interval)?;
         match noted.odd {
             Some(Odd { position, base, expected }) if !(expected..=start).contains(&base) => {
                 let reason = format!("offset {base} where {expected} follows");
@@ -381,15 +413,29 @@ impl Segment {
         Ok(())
     }
 
-    /// Whether the last index entries agree with the batches.
-    fn entries_hold(
+    /// Notes the batches after the last index entry, or all if the indexes are invalid.
+    fn resume_index(
         &self,
         vfs: &dyn Vfs,
-        last: Option<OffsetEntry>,
-        largest: Option<TimeEntry>,
+        loaded: io::Result<()>,
         size: u64,
         interval: u32,
-    ) -> Result<bool, LogError> {
+    ) -> Result<Noted, LogError> {
+        let is_valid = match loaded {
+            Ok(()) => self.entries_hold(vfs, size, interval)?,
+            Err(error) => self.check_rebuildable(error).map(|_| false)?,
+        };
+        let mut index = self.index.lock();
+        if !is_valid {
+            *index = Index::empty(&self.path);
+        }
+        let from = index.last().0.map_or(0, |entry| u64::from(entry.position));
+        self.note_from(&mut index, from, size, interval)
+    }
+
+    /// Whether the last index entries agree with the batches.
+    fn entries_hold(&self, vfs: &dyn Vfs, size: u64, interval: u32) -> Result<bool, LogError> {
+        let (last, largest) = self.index.lock().last();
         if let Some(entry) = last {
             let at = u64::from(entry.position);
             let found = self.walk(at, size, LOOKUP_CHUNK_BYTES).next_header();
@@ -408,9 +454,7 @@ impl Segment {
     /// Writes the indexes of a finished segment. Called before the next segment has a name, so
     /// that an index file of a finished segment is whole or missing.
     pub(super) fn finish_index(&self, vfs: &dyn Vfs) {
-        if let Err(error) = self.index.lock().write_whole(vfs) {
-            tracing::warn!(path = %self.path.display(), %error, "failed to write the index");
-        }
+        self.report_index_write(self.index.lock().write_whole(vfs));
     }
 
     /// Removes the index entries of batches at or after `position`. The batches before it end
@@ -422,18 +466,11 @@ impl Segment {
         end: Offset,
         interval: u32,
     ) -> Result<(), LogError> {
-        let mut index = self.index.lock();
-        let was_finished = index.is_on_disk();
-        let loaded = if was_finished { index.load(vfs, u64::MAX).map(drop) } else { Ok(()) };
         let relative = if position == 0 { 0 } else { end.saturating_sub(self.base) };
-        let from = loaded.and_then(|()| index.truncate(vfs, position, relative));
-        match from {
-            Ok(from) => self.note_from(&mut index, from, position, interval).map(drop),
-            Err(_) => {
-                *index = Index::empty(&self.path); // it is written again
-                self.rebuild(vfs, &mut index, position, interval)
-            }
-        }
+        let truncated = self.index.lock().truncate(vfs, position, relative);
+        // Even after a transient error, the old entries must not stay in use.
+        self.resume_index(vfs, truncated.map_err(|error| error.kind().into()), position, interval)
+            .map(drop)
     }
 
     /// Reads all batches, and checks their offsets.

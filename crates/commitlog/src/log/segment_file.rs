@@ -6,19 +6,20 @@
 //! Only bytes whose disk space is reserved are cached: a disk that fills up must not prevent the
 //! write of records that are already acknowledged.
 
-use crate::shared::{Run, WriteCacheBudget};
+use crate::shared::{CachedFile, Run, WriteCacheBudget};
 use crate::vfs::VfsFile;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::io;
 use std::sync::Arc;
 
-/// Space is reserved ahead by the size of the file, within these bounds.
+/// Space is reserved ahead by a multiple of the size of the file, within bounds.
+const RESERVED_MULTIPLE: u64 = 4;
 const MIN_RESERVED_BYTES: u64 = 16 * 1024;
 const MAX_RESERVED_BYTES: u64 = 1024 * 1024;
 
 pub(crate) struct SegmentFile {
-    file: Arc<dyn VfsFile>,
+    pub(super) handle: Arc<CachedFile>,
     /// Orders write-backs, reservations and truncations.
     io: Mutex<()>,
     /// Never held during I/O.
@@ -56,7 +57,7 @@ impl Drop for Cache {
 
 impl SegmentFile {
     pub(super) fn new(file: Arc<dyn VfsFile>) -> Self {
-        Self { file, io: Mutex::default(), cache: Mutex::default() }
+        Self { handle: CachedFile::pinned(file), io: Mutex::default(), cache: Mutex::default() }
     }
 
     /// A file that continues with `tail` at `start`.
@@ -115,14 +116,16 @@ impl SegmentFile {
             return Ok(());
         }
         self.write_back(0)?;
-        self.set_len(self.file.len()?)
+        self.set_len(self.handle.get()?.len()?)
     }
 
     /// The caller holds `io`. After a failure, appends bypass the cache and report any error.
     fn reserve_after(&self, end: u64, limit: u64) {
-        let ahead = end.clamp(MIN_RESERVED_BYTES, MAX_RESERVED_BYTES);
+        let ahead = (RESERVED_MULTIPLE * end).clamp(MIN_RESERVED_BYTES, MAX_RESERVED_BYTES);
         let (from, to) = (self.cache.lock().reserved.max(end), limit.min(end + ahead));
-        if from < to.min(end + ahead / 2) && self.file.reserve(from..to).is_ok() {
+        if from < to.min(end + ahead / 2)
+            && self.handle.get().and_then(|it| it.reserve(from..to)).is_ok()
+        {
             self.cache.lock().reserved = to;
         }
     }
@@ -137,7 +140,7 @@ impl SegmentFile {
             return Ok(None);
         }
         let buffers: Vec<&[u8]> = chunks.iter().map(|chunk| &chunk[..]).collect();
-        self.file.write_all_at(start, &buffers)?;
+        self.handle.get()?.write_all_at(start, &buffers)?;
         let mut cache = self.cache.lock();
         cache.chunks = cache.chunks.split_off(chunks.len());
         cache.start += total_len(&chunks);
@@ -157,7 +160,7 @@ impl VfsFile for SegmentFile {
             return Ok(cache.start + total_len(&cache.chunks));
         }
         drop(cache);
-        self.file.len()
+        self.handle.get()?.len()
     }
 
     fn read_at(&self, offset: u64, len: usize, into: &mut Vec<u8>) -> io::Result<usize> {
@@ -178,7 +181,11 @@ impl VfsFile for SegmentFile {
                 position += chunk.len() as u64;
             }
         }
-        let read = self.file.read_at(offset, from_file, into)?;
+        let read = match self.handle.get() {
+            // Readers report a file that ends early as damage, which is then repaired.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+            file => file?.read_at(offset, from_file, into)?,
+        };
         if read < from_file {
             return Ok(read);
         }
@@ -188,23 +195,31 @@ impl VfsFile for SegmentFile {
 
     fn write_all_at(&self, offset: u64, buffers: &[&[u8]]) -> io::Result<()> {
         self.write_back(0)?;
-        self.file.write_all_at(offset, buffers)
+        self.handle.get()?.write_all_at(offset, buffers)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         let _io = self.io.lock();
         self.write_cached()?;
         self.cache.lock().reserved = 0;
-        self.file.set_len(len)
+        self.handle.get()?.set_len(len)
     }
 
     fn sync_data(&self) -> io::Result<()> {
         self.write_back(0)?;
-        self.file.sync_data()
+        self.handle.get()?.sync_data()
+    }
+
+    fn start_writeback(&self) {
+        self.handle.get().iter().for_each(|file| file.start_writeback());
+    }
+
+    fn evict(&self, range: std::ops::Range<u64>) {
+        self.handle.get().iter().for_each(|file| file.evict(range.clone()));
     }
 
     fn drop_clean_cache(&self) -> io::Result<()> {
-        self.file.drop_clean_cache()
+        self.handle.get()?.drop_clean_cache()
     }
 }
 
@@ -221,7 +236,7 @@ mod tests {
         let run = |text: &'static str| Run { bytes: text.into(), base: 0, next: 0, cost: 0 };
         file.cache(3, &[run("de"), run("fgh")], &budget);
         for on_disk in [3, 8] {
-            assert_eq!((file.len()?, file.file.len()?), (8, on_disk));
+            assert_eq!((file.len()?, file.handle.get()?.len()?), (8, on_disk));
             assert_eq!(budget.is_below(1), on_disk == 8);
             for (offset, len) in (0..10).flat_map(|offset| (0..10).map(move |len| (offset, len))) {
                 let (mut read, expected) =

@@ -27,7 +27,8 @@ use super::Slot;
 use super::segment::bases;
 use super::walk::{SCAN_CHUNK_BYTES, WalkedBatch};
 use crate::LogError;
-use crate::checkpoint;
+use crate::checkpoint::{self, CheckpointError};
+use crate::error::is_transient;
 use crate::format::{BatchHeader, FormatError, check_batch, decode_marker};
 use crate::producers::{AbortedTxn, Marker, Producers, Step};
 use crate::vfs::Vfs;
@@ -79,7 +80,14 @@ pub(super) fn remove(vfs: &dyn Vfs, dir: &Path, at: Offset) -> Result<bool, LogE
 
 /// The snapshot at `at`, or why it cannot be used.
 pub(crate) fn read(vfs: &dyn Vfs, dir: &Path, at: Offset) -> Result<Producers, String> {
-    match checkpoint::read(vfs, &snapshot_path(dir, at)) {
+    decode(checkpoint::read(vfs, &snapshot_path(dir, at)), at)
+}
+
+fn decode(
+    stored: Result<Option<Vec<u8>>, CheckpointError>,
+    at: Offset,
+) -> Result<Producers, String> {
+    match stored {
         Ok(Some(bytes)) => Producers::decode(&bytes, at).map_err(|error| error.to_string()),
         Ok(None) => Err("it is gone".to_owned()),
         Err(error) => Err(error.reason()),
@@ -105,7 +113,14 @@ pub(super) fn state_at(
     for offset in
         bases(vfs, dir, EXTENSION)?.into_iter().rev().filter(|offset| usable.contains(offset))
     {
-        match read(vfs, dir, offset) {
+        let path = snapshot_path(dir, offset);
+        let stored = match checkpoint::read(vfs, &path) {
+            Err(CheckpointError::Io { source, .. }) if is_transient(&source) => {
+                return Err(LogError::io("open", &path, source));
+            }
+            stored => stored,
+        };
+        match decode(stored, offset) {
             Ok(producers) => {
                 restored.producers = producers;
                 restored.snapshot = Some(offset);
@@ -113,7 +128,6 @@ pub(super) fn state_at(
                 break;
             }
             Err(reason) => {
-                let path = snapshot_path(dir, offset);
                 tracing::warn!(path = %path.display(), reason, "snapshot cannot be used");
                 restored.rebuilt = true;
             }

@@ -58,19 +58,13 @@ impl Log {
     }
 
     /// Syncs the active segment unconditionally. Earlier ones were synced when they were finished.
-    pub(super) fn sync_with_gate(&self) -> Result<Offset, LogError> {
+    fn sync_with_gate(&self) -> Result<Offset, LogError> {
         let segment = {
             let state = self.state.read();
             state.check_online()?;
             state.active().segment.clone()
         };
-        let point = self.next_recovery_point();
-        let end = self.sync_active(&segment)?;
-        self.propose_recovery_point(point);
-        if let Err(error) = segment.index.lock().flush_if_due(self.vfs()) {
-            tracing::warn!(path = %segment.path.display(), %error, "failed to write the index");
-        }
-        Ok(end)
+        self.sync_active(&segment)
     }
 
     /// Syncs the active segment, and returns the offset below which the log is durable. The
@@ -80,6 +74,7 @@ impl Log {
         let (covered, end, depended) = {
             let mut state = self.state.write();
             let depended = std::mem::take(&mut state.depends_on_journal);
+            state.dirty_bytes = 0;
             (std::mem::take(&mut state.unsynced), state.end, depended)
         };
         // After a failure the journal has the only durable copy, and must keep it.
@@ -96,6 +91,19 @@ impl Log {
         figures.sync_records.add(records);
         figures.sync_bytes.add(covered.bytes);
         Ok(end)
+    }
+
+    /// Syncs the active segment in the background. Unlike [`Log::sync`], it leaves the unsynced
+    /// appends to the journal, so that no write waits for it. The caller holds the gate.
+    pub(super) fn sync_beside_journal(&self) -> Result<(), LogError> {
+        let depended = {
+            let mut state = self.state.write();
+            state.check_online()?;
+            state.dirty_bytes = 0;
+            std::mem::take(&mut state.depends_on_journal)
+        };
+        self.sync_file(&self.active_segment())
+            .inspect_err(|_| self.state.write().depends_on_journal |= depended)
     }
 
     /// Syncs a file. The caller holds the gate. Any failure takes the log offline.

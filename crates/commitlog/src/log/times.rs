@@ -3,7 +3,7 @@
 //!
 //! Not its job: single records. A batch is as old as its largest timestamp.
 
-use super::index::TimeEntry;
+use super::index::{self, TimeEntry};
 use super::segment::Segment;
 use super::walk::{LOOKUP_CHUNK_BYTES, Walker};
 use crate::LogError;
@@ -35,14 +35,11 @@ impl Segment {
         size: u64,
         interval: u32,
     ) -> Result<Option<i64>, LogError> {
-        let (known, last) = {
-            let mut index = self.index.lock();
-            (index.largest(), index.last_time(vfs))
-        };
-        if let Some(known) = known {
+        if let Some(known) = self.index.lock().largest() {
             return Ok(known.map(|entry| entry.timestamp));
         }
-        if let Ok(Some(last)) = last
+        let last = index::floor_time(&self.index, vfs, i64::MAX);
+        if let Some(last) = last.or_else(|error| self.check_rebuildable(error).map(|_| None))?
             && self.confirms(vfs, last, size, interval)?
             && !self.ends_later(vfs, last.timestamp, size, interval)?
         {
@@ -92,14 +89,14 @@ impl Segment {
         size: u64,
         interval: u32,
     ) -> Result<Walker<'_>, LogError> {
-        let found = self.index.lock().floor_time(vfs, timestamp);
-        let entry = match found {
+        let search = || index::floor_time(&self.index, vfs, timestamp.saturating_sub(1));
+        let entry = match search() {
             Ok(None) => None,
             Ok(Some(entry)) if self.confirms(vfs, entry, size, interval)? => Some(entry),
-            _ => {
-                let mut index = self.index.lock();
-                self.rebuild(vfs, &mut index, size, interval)?;
-                index.floor_time(vfs, timestamp).ok().flatten()
+            invalid => {
+                invalid.err().map(|error| self.check_rebuildable(error)).transpose()?;
+                self.rebuild(vfs, &mut self.index.lock(), size, interval)?;
+                search().ok().flatten()
             }
         };
         let behind = entry.map_or(self.base, |entry| self.base + u64::from(entry.relative) + 1);

@@ -7,6 +7,7 @@ use crate::LogError;
 use crate::producers::Producers;
 use crate::vfs::VfsFile as _;
 use ottla_proto::Offset;
+use parking_lot::MutexGuard;
 use std::sync::Arc;
 
 impl Log {
@@ -22,10 +23,9 @@ impl Log {
     pub fn truncate_to(&self, end: Offset) -> Result<(), LogError> {
         let mut writer = self.writer.lock();
         if end < self.bounds().end {
-            self.leave_journal()?;
+            self.leave_journal(&mut writer)?;
         }
-        let _gate = self.gate.lock();
-        let _shape = self.shape.lock();
+        let locks = (self.gate.lock(), self.shape.lock());
         let (target, start) = {
             let state = self.state.read();
             state.check_online()?;
@@ -50,6 +50,7 @@ impl Log {
             let changed = known - state.epochs.len() > begun;
             (changed || writer.epochs_stale).then(|| state.epochs.clone())
         };
+        drop(locks);
         match epochs {
             Some(epochs) => self.write_epochs(&mut writer, &epochs),
             None => Ok(()),
@@ -93,13 +94,14 @@ impl Log {
 
     /// Cuts `segment` at `position` and removes the segments after it. Durable.
     fn cut_at(&self, segment: &Segment, position: u64, new_end: Offset) -> Result<(), LogError> {
+        segment.pin()?;
         self.forget_recovery_point(segment.base, position)?;
         self.forget_clean_beyond(new_end)?;
         let removed = {
             let mut state = self.state.write();
             let keep = state.slot_of(segment.base) + 1;
-            let removed = state.slots.split_off(keep);
-            state.slots[keep - 1].size = position;
+            let removed = state.slots_mut().split_off(keep);
+            state.slots_mut()[keep - 1].size = position;
             state.generation += 1;
             state.end = new_end;
             state.synced = state.synced.min(new_end);
@@ -108,7 +110,7 @@ impl Log {
         self.tail.truncate(new_end);
         // From the last one back, each durably, so that a crash leaves no gap.
         for gone in removed.iter().rev() {
-            self.remove_segment(gone.segment.base)?;
+            self.remove_segment(&gone.segment)?;
             self.sync_dir()?;
         }
         segment
@@ -129,8 +131,9 @@ impl Log {
     }
 
     /// Removes a segment's files. Missing files are no error.
-    fn remove_segment(&self, base: Offset) -> Result<(), LogError> {
-        remove_files(self.vfs(), &self.dir, base).map_err(|error| self.offline(error))
+    fn remove_segment(&self, segment: &Segment) -> Result<(), LogError> {
+        segment.retire();
+        remove_files(self.vfs(), &self.dir, segment.base).map_err(|error| self.offline(error))
     }
 
     /// Removes everything and continues at `start`, without known epochs. Durable. A crash
@@ -150,7 +153,7 @@ impl Log {
     /// As [`reset_to`](Self::reset_to).
     pub fn reset_with(&self, start: Offset, producers: &[u8]) -> Result<(), LogError> {
         let mut writer = self.writer.lock();
-        self.leave_journal()?;
+        self.leave_journal(&mut writer)?;
         let _gate = self.gate.lock();
         let _shape = self.shape.lock();
         let (first, backward, old_start) = {
@@ -213,14 +216,14 @@ impl Log {
         let stored = producers.as_ref().map_or(Ok(()), |it| self.store_producers(start, it));
         if let Err(error) = stored.and_then(|()| self.write_start(start)) {
             if created {
-                self.remove_segment(start)?;
+                self.remove_segment(&slot.segment)?;
                 self.sync_dir()?;
             }
             return Err(error);
         }
         let old = {
             let mut state = self.state.write();
-            let kept = std::mem::replace(&mut state.slots, vec![slot]);
+            let kept = std::mem::replace(&mut state.slots, Arc::new(vec![slot]));
             (state.start, state.end, state.synced) = (start, start, start);
             state.unsynced = Unsynced::default();
             state.epochs = Epochs::default();
@@ -231,7 +234,7 @@ impl Log {
         };
         self.tail.truncate(0);
         for gone in old.iter().filter(|gone| gone.segment.base != start) {
-            self.remove_segment(gone.segment.base)?;
+            self.remove_segment(&gone.segment)?;
         }
         self.sync_dir()
     }
@@ -260,7 +263,7 @@ impl Log {
             // The recorded start must never be beyond the end that a crash leaves.
             self.sync()?;
         }
-        let mut writer = self.writer.lock();
+        let writer = self.writer.lock();
         let empties = {
             let state = self.state.read();
             state.check_online()?;
@@ -280,30 +283,46 @@ impl Log {
                 Err(error) => return Err(error),
             }
         }
-        self.raise_start(&mut writer, start)
+        self.raise_start(writer, start)
     }
 
     /// [`Log::delete_before`] after its checks: `start` is above the log start, and everything
-    /// below it is synced.
-    pub(super) fn raise_start(&self, writer: &mut Writer, start: Offset) -> Result<(), LogError> {
-        let _shape = self.shape.lock();
+    /// below it is synced. Appends continue while files are removed.
+    pub(super) fn raise_start(
+        &self,
+        writer: MutexGuard<'_, Writer>,
+        start: Offset,
+    ) -> Result<(), LogError> {
+        let shape = self.shape.lock();
+        drop(writer);
+        if start < self.bounds().start {
+            // A concurrent call has deleted more.
+            return Ok(());
+        }
         self.write_start(start)?;
-        let (removed, epochs) = {
+        let (removed, changes_epochs) = {
             let mut state = self.state.write();
             state.start = start;
             let first = state.slot_of(start);
-            let removed: Vec<Slot> = state.slots.drain(..first).collect();
-            (removed, state.epochs.raise_start(start).then(|| state.epochs.clone()))
+            let removed: Vec<Slot> = state.slots_mut().drain(..first).collect();
+            (removed, state.epochs.raise_start(start))
         };
         for gone in &removed {
-            self.remove_segment(gone.segment.base)?;
+            self.remove_segment(&gone.segment)?;
         }
         if !removed.is_empty() {
             self.sync_dir()?;
         }
-        match epochs {
-            Some(epochs) => self.write_epochs(writer, &epochs),
-            None => Ok(()),
+        drop((removed, shape));
+        if !changes_epochs {
+            return Ok(());
         }
+        let mut writer = self.writer.lock();
+        let epochs = {
+            let state = self.state.read();
+            state.check_online()?;
+            state.epochs.clone()
+        };
+        self.journal_epochs(&mut writer, &epochs)
     }
 }

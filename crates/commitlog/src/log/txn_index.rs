@@ -15,6 +15,7 @@ use crate::vfs::{Vfs, VfsFile};
 use ottla_proto::Offset;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 const ENTRY_LEN: u64 = ABORTED_TXN_LEN as u64;
 
@@ -34,7 +35,44 @@ pub(super) struct TxnIndex {
     pub(super) detached: bool,
 }
 
+/// The entries that a recovery point covers.
+#[derive(Clone, Copy, Default)]
+pub(super) struct TxnPrefix {
+    pub(super) entries: u32,
+    pub(super) crc: u32,
+}
+
 impl TxnIndex {
+    /// Writes the waiting entries. Returns the file, if it has any.
+    pub(super) fn prefix(
+        &mut self,
+        vfs: &dyn Vfs,
+    ) -> io::Result<Option<(TxnPrefix, Arc<dyn VfsFile>)>> {
+        self.flush(vfs)?;
+        let entries = self.written.ok_or(io::ErrorKind::InvalidData)?;
+        if entries == 0 {
+            return Ok(None);
+        }
+        let file = vfs.open(&self.path)?;
+        Ok(Some((
+            TxnPrefix { entries: entries as u32, crc: crc(&*file, entries * ENTRY_LEN)? },
+            file,
+        )))
+    }
+
+    /// Verifies `prefix`, and removes the later entries.
+    pub(super) fn restore(&mut self, vfs: &dyn Vfs, prefix: TxnPrefix) -> io::Result<()> {
+        if prefix.entries == 0 {
+            return self.clear(vfs);
+        }
+        let (file, len) = (vfs.open(&self.path)?, u64::from(prefix.entries) * ENTRY_LEN);
+        if crc(&*file, len)? != prefix.crc {
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        self.written = Some(prefix.entries.into());
+        if file.len()? > len { file.set_len(len) } else { Ok(()) }
+    }
+
     /// For a segment without markers. An existing file of that name is replaced.
     pub(super) fn empty(log_path: &Path) -> Self {
         let path = log_path.with_extension("txnindex");
@@ -225,13 +263,17 @@ fn read(file: &dyn VfsFile, first: u64, count: u64) -> io::Result<Vec<AbortedTxn
 
 /// The segment's size, and the CRC of the file's first `len` bytes.
 fn checksum(file: &dyn VfsFile, len: u64, segment: &dyn VfsFile) -> io::Result<Vec<u8>> {
+    Ok([&segment.len()?.to_be_bytes()[..], &crc(file, len)?.to_be_bytes()].concat())
+}
+
+fn crc(file: &dyn VfsFile, len: u64) -> io::Result<u32> {
     let mut crc = 0;
     for position in (0..len).step_by(HEADERS_CHUNK_BYTES) {
         let mut chunk = Vec::new();
         file.read_at(position, HEADERS_CHUNK_BYTES.min((len - position) as usize), &mut chunk)?;
         crc = crc32c::crc32c_append(crc, &chunk);
     }
-    Ok([&segment.len()?.to_be_bytes()[..], &crc.to_be_bytes()].concat())
+    Ok(crc)
 }
 
 fn remove(vfs: &dyn Vfs, path: &Path) -> io::Result<()> {

@@ -3,10 +3,12 @@
 //! Not its job: anything that a log could do alone.
 
 mod figures;
+mod file_cache;
 mod hot_tail;
 mod keys;
 
 pub use figures::{Figures, Histogram, HistogramSnapshot};
+pub(crate) use file_cache::{CachedFile, FileCache};
 pub use hot_tail::{DEFAULT_HOT_TAIL_BYTES, HotTailUse};
 pub(crate) use hot_tail::{Run, Tail};
 pub(crate) use keys::Usage;
@@ -42,6 +44,7 @@ pub struct Shared {
     write_cache: Arc<WriteCacheBudget>,
     figures: Figures,
     pub(crate) keys: keys::SharedKeys,
+    pub(crate) files: Arc<FileCache>,
 }
 
 impl Shared {
@@ -55,6 +58,7 @@ impl Shared {
     #[must_use]
     pub fn with_hot_tail(vfs: Arc<dyn Vfs>, bytes: usize) -> Arc<Self> {
         Arc::new(Self {
+            files: FileCache::new(Arc::clone(&vfs)),
             vfs,
             hot_tail: HotTail::new(bytes),
             write_cache: Arc::default(),
@@ -84,6 +88,11 @@ impl Shared {
     /// Changes the memory for all hot tails together.
     pub fn set_hot_tail(&self, bytes: usize) {
         self.hot_tail.resize(bytes);
+    }
+
+    /// Changes how many sealed segments stay open.
+    pub fn set_open_files(&self, count: usize) {
+        self.files.capacity.store(count, Relaxed);
     }
 
     /// `None` while the write caches are full. They share their buffers with the hot tails, and have the

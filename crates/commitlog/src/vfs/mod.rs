@@ -181,6 +181,13 @@ pub trait VfsFile: Send + Sync {
     /// # Errors
     /// The system's error.
     fn drop_clean_cache(&self) -> io::Result<()>;
+
+    /// Starts to write the dirty pages, without waiting. The next sync reports any error. Files that
+    /// are started together share one commit of the file system's own journal.
+    fn start_writeback(&self) {}
+
+    /// Advises the system that `range` will not be read again soon.
+    fn evict(&self, _range: std::ops::Range<u64>) {}
 }
 
 /// Creates `dir` and its missing parents, durably.

@@ -145,6 +145,21 @@ impl VfsFile for RealFile {
         self.0.sync_data()
     }
 
+    #[cfg(target_os = "linux")]
+    #[expect(unsafe_code, reason = "no safe wrapper exists")]
+    fn start_writeback(&self) {
+        let descriptor = std::os::fd::AsRawFd::as_raw_fd(&self.0);
+        // SAFETY: the call takes no pointers, and `self` keeps the descriptor open.
+        unsafe { libc::sync_file_range(descriptor, 0, 0, libc::SYNC_FILE_RANGE_WRITE) };
+    }
+
+    #[cfg(target_os = "linux")]
+    fn evict(&self, range: std::ops::Range<u64>) {
+        if let len @ Some(_) = std::num::NonZero::new(range.end - range.start) {
+            let _ = rustix::fs::fadvise(&self.0, range.start, len, rustix::fs::Advice::DontNeed);
+        }
+    }
+
     fn drop_clean_cache(&self) -> io::Result<()> {
         // macOS has no such call: see docs/installation.md.
         #[cfg(not(target_vendor = "apple"))]

@@ -60,7 +60,8 @@ pub fn open_store(options: &StoreOptions<'_>) -> Result<Arc<dyn Store>, InvalidO
         }
         _ => return Err(invalid("expected s3://BUCKET/PREFIX or file:///PATH".to_owned())),
     };
-    let thread = DedicatedRuntime::new("bucket").map_err(|error| invalid(error.to_string()))?;
+    let thread = DedicatedRuntime::new("bucket", ottla_host::cpus().div_ceil(4))
+        .map_err(|error| invalid(error.to_string()))?;
     Ok(Arc::new(Adapter { store, transfers, thread }))
 }
 

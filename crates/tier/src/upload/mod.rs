@@ -24,14 +24,11 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Partitions with a step in flight. Most steps are small, and wait for round trips.
 const CONCURRENT_STEPS: usize = 32;
 
-/// The memory for uploads, in objects of the configured size.
-const BUFFERED_OBJECTS: u64 = 4;
-
 const MIN_BACKOFF: Duration = Duration::from_millis(250);
 
 pub(crate) async fn run(tier: &Arc<Tier>) {
     let options = &tier.bucket.options;
-    let memory = Arc::new(Semaphore::new((BUFFERED_OBJECTS * options.object_bytes) as usize));
+    let memory = Arc::new(Semaphore::new(options.upload_buffer_bytes as usize));
     let (turns, mut steps) = (Arc::new(Semaphore::new(CONCURRENT_STEPS)), JoinSet::new());
     loop {
         sleep(MAX_POLL_INTERVAL.min(options.upload_interval / 2)).await;

@@ -99,7 +99,13 @@ impl Partition {
         let builder =
             ObjectBuilder::new(id, name.clone(), bucket.keys().cipher(rand::random()), from);
         let (log, end) = (Arc::clone(&self.log), self.stable_end);
-        let built = blocking(move || build(&log, builder, end, limit).map_err(|it| it.to_string()));
+        let pacer = self
+            .tier
+            .replicas
+            .pacer(self.id)
+            .ok_or_else(|| unavailable("the partition has moved".to_owned()))?;
+        let built =
+            blocking(move || build(&log, &pacer, builder, end, limit).map_err(|it| it.to_string()));
         let built = built.await.map_err(|lost| lost.to_string()).flatten();
         let built = built.map_err(|error| unavailable(format!("cannot read the log: {error}")))?;
         let Some((entry, parts)) = built else { return Ok(None) };
@@ -129,6 +135,7 @@ impl Partition {
 /// Reads the batches below `end` into an object of about `limit` bytes. Blocks.
 fn build(
     log: &Log,
+    pacer: &ottla_replication::Pacer,
     mut builder: ObjectBuilder,
     end: Offset,
     limit: u64,
@@ -138,7 +145,8 @@ fn build(
         if builder.until >= end || builder.bytes >= limit {
             break;
         }
-        let batches = log.read(builder.until, end, BLOCK_BYTES.min(limit as usize))?;
+        let batches =
+            pacer.run_blocking(|| log.read(builder.until, end, BLOCK_BYTES.min(limit as usize)))?;
         if batches.is_empty() {
             break;
         }

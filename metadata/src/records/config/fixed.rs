@@ -52,6 +52,14 @@ pub(super) const FIXED: &[NodeOption] = &[
          partitions. Also lets a worker wait for a queue that does not exist.",
     ),
     fixed(
+        "catch_up_min_bytes_per_second",
+        NodeValue::Number(0, 1 << 40),
+        NodeDefault::Number(0),
+        "The rate at which this node sends to a follower that catches up, even if the link seems \
+         congested. The follower always gets twice the write rate of its lagging partitions, in \
+         addition. `catch_up_bytes_per_second` takes precedence.",
+    ),
+    fixed(
         "cluster_id",
         NodeValue::Text,
         NodeDefault::None,
@@ -144,11 +152,18 @@ pub(super) const FIXED: &[NodeOption] = &[
     ),
     fixed(
         "journal_bytes",
-        NodeValue::Number(0, 1024 * 1024 * 1024),
-        NodeDefault::Number(64 * 1024 * 1024),
-        "The size of the journal in each data directory, which lets small writes to many \
-         partitions share one sync. Crash recovery reads it into memory. With 0, every partition \
-         syncs its own files.",
+        NodeValue::Number(0, 16 * 1024 * 1024 * 1024),
+        NodeDefault::Number(ottla_commitlog::DEFAULT_JOURNAL_BYTES),
+        "The limit for the journal of each data directory, which lets small writes to many \
+         partitions share one sync. It needs 512 KiB per busy replica. The default is divided \
+         among the directories. With 0, every partition syncs its own files.",
+    ),
+    fixed(
+        "journal_dir",
+        NodeValue::Text,
+        NodeDefault::None,
+        "A directory on another volume for the journals, which halves the writes to the data \
+         directories. It holds acknowledged records, so it must be durable. 1 GiB is enough.",
     ),
     fixed(
         "kafka_advertise",
@@ -168,6 +183,13 @@ pub(super) const FIXED: &[NodeOption] = &[
         NodeValue::Listen,
         NodeDefault::Text("127.0.0.1:7401"),
         "The bind address, IP:PORT, for gRPC.",
+    ),
+    fixed(
+        "log_cleaner_threads",
+        NodeValue::Number(1, 16),
+        NodeDefault::Number(1),
+        "How many logs are compacted concurrently. Each thread gets `log_cleaner_bytes_per_second`, \
+         and a share of `log_cleaner_key_map_bytes`.",
     ),
     fixed(
         "log_format",
@@ -289,6 +311,13 @@ pub(super) const FIXED: &[NodeOption] = &[
         MS,
         NodeDefault::Number(50),
         "The interval between the Raft leader's heartbeats.",
+    ),
+    fixed(
+        "recovery_bytes",
+        NodeValue::Number(64 * 1024, 1 << 40),
+        NodeDefault::Number(768 * 1024 * 1024),
+        "About how much of its logs the node reads after a crash, besides the journal. Less costs \
+         more IOPS while it runs.",
     ),
     fixed(
         "remote_cache_bytes",

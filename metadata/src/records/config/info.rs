@@ -40,13 +40,14 @@ pub(super) fn plain<'a>(name: &str, text: &'a str) -> Result<Cow<'a, str>, &'sta
 
 /// The unit of a number, which is the end of the option's name.
 pub(super) fn unit(name: &str) -> &'static str {
-    const UNITS: [(&str, &str); 9] = [
+    const UNITS: [(&str, &str); 10] = [
         ("bytes_per_second", "bytes/s"),
         ("bytes", "bytes"),
         ("ms", "ms"),
         ("messages", "records"),
         ("replicas", "replicas"),
         ("partitions", "partitions"),
+        ("threads", "threads"),
         ("max_connections", "connections"),
         ("max_requests", "requests"),
         ("requests_per_connection", "requests"),

@@ -1,11 +1,12 @@
 //! Operations on a partition's log. They run one at a time and in order; adjacent writes, and
-//! adjacent copies, are merged.
+//! adjacent copies, are merged. Only appends may overlap a deletion of old segments.
 
 use crate::core::rebuild::horizon_after_copy;
 use crate::core::{Acks, Durability, LogState, RequestId, Stage};
 use crate::local::Context;
 use crate::local::actor::fit::reset_point;
 use crate::local::state::outbox::Credit;
+use crate::local::state::pacer::timed;
 use crate::local::state::partition::Admission;
 use crate::remote::continues;
 use bytes::Bytes;
@@ -250,11 +251,13 @@ impl OpQueue {
 
     /// The next operation of the current stage, if it may begin. Drops those of earlier
     /// stages.
-    pub(super) fn next(&mut self, stage: Stage, syncing: bool) -> Option<Op> {
+    pub(super) fn next(&mut self, stage: Stage, syncing: bool, trimming: bool) -> Option<Op> {
         while self.waiting.front().is_some_and(|op| op.stage() != stage) {
             self.waiting.pop_front();
         }
-        if syncing && self.waiting.front().is_some_and(Op::removes) {
+        let next = self.waiting.front()?;
+        let only_appends = matches!(next, Op::Write(..) | Op::Copy(..)) && !next.removes();
+        if (syncing && next.removes()) || (trimming && !only_appends) {
             return None;
         }
         self.waiting.pop_front()
@@ -283,7 +286,13 @@ impl Running {
         let brief = op.plain_append_bytes(log).filter(|bytes| *bytes <= inline_bytes);
         let (removes, log) = (op.removes(), Arc::clone(log));
         let now_ms = context.cluster.clock().now_ms();
-        let work = move || carry_out(&log, op, now_ms);
+        let pacer = brief.map(|_| context.pacers[directory].clone());
+        let work = move || {
+            let (done, took) = timed(|| carry_out(&log, op, now_ms));
+            // Even an append waits for the disk if its page was evicted, or too many pages are dirty.
+            pacer.inspect(|it| it.on_write(took, true));
+            done
+        };
         let elsewhere = |work| context.disk_threads[directory].run(work);
         let work = match brief {
             Some(..=SMALL_BYTES) => {

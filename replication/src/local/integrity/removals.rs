@@ -14,6 +14,7 @@ const INTERVAL: Duration = Duration::from_secs(3);
 
 /// Limits the directory listings of one interval.
 const LOGS_PER_INTERVAL: usize = 300;
+const SEGMENTS_PER_INTERVAL: usize = 2_000;
 
 pub(super) async fn run(context: &Context) {
     let mut pending = Vec::new();
@@ -23,8 +24,16 @@ pub(super) async fn run(context: &Context) {
             pending.extend(context.partitions.read().keys().copied());
             pending.sort_unstable();
         }
-        let ids = pending.split_off(pending.len().saturating_sub(LOGS_PER_INTERVAL));
-        let partitions = Vec::from_iter(ids.into_iter().filter_map(|id| context.partition(id)));
+        let (mut partitions, mut segments) = (Vec::new(), 0);
+        while partitions.len() < LOGS_PER_INTERVAL
+            && segments < SEGMENTS_PER_INTERVAL
+            && let Some(id) = pending.pop()
+        {
+            let partition = context.partition(id);
+            segments +=
+                partition.as_ref().and_then(|it| it.log()).map_or(0, |log| log.segment_count());
+            partitions.extend(partition);
+        }
         let (shared, metadata) =
             (Arc::clone(&context.shared), context.data_dirs.first().metadata_dir());
         let lacks_metadata = blocking(move || {

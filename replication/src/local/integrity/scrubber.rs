@@ -9,6 +9,7 @@ use crate::local::maintenance::pause;
 use crate::local::state::opening::OpeningProgress;
 use crate::local::state::partition::Partition;
 use crate::options::Limits;
+use crate::pacing::Priority;
 use ottla_commitlog::checkpoint;
 use ottla_commitlog::data_dir::DataDir;
 use ottla_host::blocking;
@@ -154,7 +155,12 @@ impl Pass<'_> {
     ) -> Option<Offset> {
         let log = Arc::clone(partition.log().filter(|_| partition.is_running())?);
         let started = Instant::now();
-        let step = blocking(move || log.scrub(offset, max_bytes)).await.ok()??;
+        let step = self
+            .context
+            .pacer(partition)
+            .run(Priority::Maintenance, move || log.scrub(offset, max_bytes))
+            .await
+            .ok()??;
         {
             let mut integrity = self.context.integrity.lock();
             integrity.scrubbed_bytes = (integrity.scrubbed_bytes + step.bytes).min(self.total);

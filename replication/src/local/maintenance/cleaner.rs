@@ -1,16 +1,19 @@
-//! Compaction: one log at a time, the dirtiest first, on one thread, with limited speed and
-//! memory.
+//! Compaction: the dirtiest log first. Each thread has a limited speed, and a share of the memory.
 
 mod postponed;
 
 use crate::local::Context;
 use crate::local::maintenance::{held, pause, settle};
+use crate::local::state::pacer::Pacer;
 use crate::local::state::partition::Partition;
 use crate::log_config::COORDINATOR_SEGMENT_BYTES;
 use crate::options::Limits;
+use crate::pacing::Priority;
+use futures::StreamExt as _;
 use ottla_commitlog::{Cleaner, Dirtiness, Log, LogError, UNKNOWN_TIME};
 use ottla_host::blocking;
 use ottla_proto::{COORDINATOR_TOPICS, Offset};
+use parking_lot::Mutex;
 use postponed::Postponed;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -42,12 +45,11 @@ struct Due {
 
 /// Compacts all logs that are due, then waits for the next check, until the node stops.
 pub(super) async fn run(context: Arc<Context>, logs: Logs) {
-    let (max_backoff, max_memory) = match logs {
-        Logs::Topics => (Duration::MAX, usize::MAX),
-        Logs::Coordinators => (COORDINATOR_BACKOFF, COORDINATOR_KEY_MAP_BYTES),
+    let (max_backoff, max_memory, threads) = match logs {
+        Logs::Topics => (Duration::MAX, usize::MAX, context.limits().cleaner_threads.max(1)),
+        Logs::Coordinators => (COORDINATOR_BACKOFF, COORDINATOR_KEY_MAP_BYTES, 1),
     };
-    let mut cleaner = None;
-    let mut postponed = Postponed::default();
+    let postponed = Mutex::new(Postponed::default());
     while pause(&context, tokio::time::Instant::now(), |limits| {
         limits.cleaner_backoff.min(max_backoff)
     })
@@ -55,32 +57,35 @@ pub(super) async fn run(context: Arc<Context>, logs: Logs) {
     {
         let looking = Arc::clone(&context);
         let Ok(due) = blocking(move || all_due(&looking, logs)).await else { continue };
-        for Due { partition, log, up_to, .. } in due {
-            if context.stop.is_cancelled() {
-                return;
-            }
-            if !postponed.is_due(partition.id, Instant::now()) {
-                continue;
-            }
-            let now_ms = context.cluster.clock().confirmed_ms().unwrap_or(UNKNOWN_TIME);
-            let memory = context.limits().cleaner_key_map_bytes.min(max_memory);
-            let same = cleaner.take().filter(|(known, _)| *known == memory);
-            let (_, mut lent) = same.unwrap_or_else(|| (memory, Cleaner::new(memory)));
-            let mut pace = Pace::new(context.limits.subscribe(), context.stop.clone());
-            let done = blocking(move || {
-                let mut pace = |bytes| pace.did(bytes);
-                let done = log.compact(now_ms, up_to, &mut lent, &mut pace);
-                (done, lent)
-            });
-            let result = done.await.map(|(done, lent)| {
-                cleaner = Some((memory, lent));
-                done.map(drop)
-            });
-            let full = matches!(result, Ok(Err(LogError::DiskFull { .. })));
-            postponed.note(partition.id, full, Instant::now());
-            conclude(&partition, result.map_err(|lost| lost.to_string())).await;
-        }
+        let memory = context.limits().cleaner_key_map_bytes.min(max_memory) / threads;
+        let compact = |due| compact(&context, due, memory, &postponed);
+        futures::stream::iter(due).for_each_concurrent(threads, compact).await;
     }
+}
+
+async fn compact(
+    context: &Context,
+    Due { partition, log, up_to, .. }: Due,
+    memory: usize,
+    postponed: &Mutex<Postponed>,
+) {
+    if context.stop.is_cancelled() || !postponed.lock().is_due(partition.id, Instant::now()) {
+        return;
+    }
+    let now_ms = context.cluster.clock().confirmed_ms().unwrap_or(UNKNOWN_TIME);
+    let mut pace =
+        Pace::new(context.limits.subscribe(), context.stop.clone(), context.pacer(&partition));
+    let result = blocking(move || {
+        let done =
+            log.compact(now_ms, up_to, &mut Cleaner::new(memory), &mut |bytes| pace.did(bytes));
+        // The swap of segments is a step too.
+        let _ = pace.did(0);
+        done.map(drop)
+    })
+    .await;
+    let is_full = matches!(result, Ok(Err(LogError::DiskFull { .. })));
+    postponed.lock().note(partition.id, is_full, Instant::now());
+    conclude(&partition, result.map_err(|lost| lost.to_string())).await;
 }
 
 /// The dirtiest first, but those past `max.compaction.lag.ms` before all others.
@@ -141,7 +146,9 @@ async fn conclude(partition: &Partition, result: Result<Result<(), LogError>, St
 }
 
 /// Rate limit of compaction. It also tells the cleaner to stop.
-struct Pace {
+pub(super) struct Pace {
+    pacer: Pacer,
+    step_started: Instant,
     limits: watch::Receiver<Limits>,
     bytes_per_second: u64,
     /// Start of the current limit. `bytes` counts from here.
@@ -151,19 +158,35 @@ struct Pace {
 }
 
 impl Pace {
-    fn new(mut limits: watch::Receiver<Limits>, stop: CancellationToken) -> Self {
+    pub(super) fn new(
+        mut limits: watch::Receiver<Limits>,
+        stop: CancellationToken,
+        pacer: &Pacer,
+    ) -> Self {
         let bytes_per_second = limits.borrow_and_update().cleaner_bytes_per_second.max(1);
-        Self { limits, bytes_per_second, begun: Instant::now(), bytes: 0, stop }
+        Self {
+            limits,
+            bytes_per_second,
+            begun: Instant::now(),
+            bytes: 0,
+            stop,
+            pacer: pacer.clone(),
+            step_started: Instant::now(),
+        }
     }
 
-    fn did(&mut self, bytes: u64) -> ControlFlow<()> {
+    pub(super) fn did(&mut self, bytes: u64) -> ControlFlow<()> {
+        std::thread::sleep(
+            self.pacer.pause_after(Priority::Maintenance, self.step_started.elapsed()),
+        );
         self.bytes += bytes;
         while !self.stop.is_cancelled() {
             if self.limits.has_changed().unwrap_or(false) {
-                *self = Self::new(self.limits.clone(), self.stop.clone());
+                *self = Self::new(self.limits.clone(), self.stop.clone(), &self.pacer);
             }
             let ahead = self.allowed_at().saturating_sub(self.begun.elapsed());
             if ahead.is_zero() {
+                self.step_started = Instant::now();
                 return ControlFlow::Continue(());
             }
             std::thread::sleep(ahead.min(MAX_PAUSE));
@@ -188,7 +211,8 @@ mod tests {
         let allow =
             |cleaner_bytes_per_second| Limits { cleaner_bytes_per_second, ..Limits::default() };
         let limits = watch::Sender::new(allow(1_000_000));
-        let mut pace = Pace::new(limits.subscribe(), stop.clone());
+        let pacer = Pacer::new(crate::local::state::clock::Clock::start());
+        let mut pace = Pace::new(limits.subscribe(), stop.clone(), &pacer);
         assert_eq!(pace.did(20_000), ControlFlow::Continue(()));
         assert!(pace.begun.elapsed() >= Duration::from_millis(20));
         // At the old speed this would take an hour.

@@ -6,30 +6,27 @@
 //! what the leader has deleted (the partition's actor does that at once).
 
 mod cleaner;
+mod flushing;
 
 use crate::local::Context;
 use crate::local::state::partition::{Message, Partition};
 use crate::options::Limits;
-use cleaner::Logs;
+use crate::pacing::Priority;
+use cleaner::{Logs, Pace};
 use ottla_commitlog::{Held, Log, LogError, Retention, UNKNOWN_TIME};
 use ottla_host::blocking;
 use ottla_metadata::image::Image;
 use ottla_metadata::records::Tiering;
 use ottla_proto::{COORDINATOR_TOPICS, Offset, PartitionId, SHARES_TOPIC};
-use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
-use tokio_util::sync::CancellationToken;
 
 /// Longest wait before the first check, as Kafka's. Logs are opened first.
 const MAX_INITIAL_DELAY: Duration = Duration::from_secs(30);
 
 /// The interval of retention while a disk is full, so that a lower retention takes effect promptly.
 const FULL_DISK_CHECK: Duration = Duration::from_secs(5);
-
-/// How long appends stay in the write cache.
-const WRITE_BACK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maintains the logs until the node stops. Work in progress is finished first, so nothing
 /// here touches a log after this returns.
@@ -53,7 +50,8 @@ pub(crate) async fn run(context: Arc<Context>) {
         |partition, log| forget(&context, partition, log),
     );
     let cleaning = |logs| cleaner::run(Arc::clone(&context), logs);
-    let writing = (0..context.data_dirs.count()).map(|directory| write_back(&context, directory));
+    let writing =
+        (0..context.data_dirs.count()).map(|directory| flushing::run(&context, directory));
     tokio::join!(
         futures::future::join_all(writing),
         flushing,
@@ -108,35 +106,11 @@ async fn every<F: Future<Output = ()>>(
     }
 }
 
-/// Writes the cached appends of a data directory to their segments.
-async fn write_back(context: &Context, directory: usize) {
-    while pause(context, Instant::now(), |_| WRITE_BACK_INTERVAL).await {
-        let mut partitions = context.all_partitions();
-        partitions.retain(|it| {
-            it.directory() == Some(directory) && it.log().is_some_and(|log| log.has_cached_writes())
-        });
-        if partitions.is_empty() {
-            continue;
-        }
-        let write = |it: Arc<Partition>| Some((it.log()?.write_back().err()?, it));
-        let failed = blocking(move || partitions.into_iter().filter_map(write).collect::<Vec<_>>());
-        for (error, partition) in failed.await.into_iter().flatten() {
-            settle(&partition, "write-back", Ok(Err(error)));
-        }
-    }
-}
-
-/// Syncs by `flush.ms` and `flush.messages`, and moves the recovery point, from which a start
-/// after a crash scans the log.
+/// Syncs by `flush.ms` and `flush.messages`.
 async fn flush(context: &Context, partition: Arc<Partition>, log: Arc<Log>) {
     if log.flush_due(context.cluster.clock().now_ms()) {
-        let log = Arc::clone(&log);
         let synced = blocking(move || log.sync().map(drop)).await;
         settle(&partition, "flush", synced.map_err(|lost| lost.to_string()));
-    }
-    if log.has_recovery_point() {
-        // The log itself reports errors.
-        let _ = blocking(move || log.write_recovery_point()).await;
     }
 }
 
@@ -159,15 +133,17 @@ async fn retain(context: &Context, partition: Arc<Partition>, log: Arc<Log>) {
     let now_ms = context.cluster.clock().confirmed_ms().unwrap_or(UNKNOWN_TIME);
     let leads = partition.leading().is_some();
     let before = log.bounds().start;
-    let (held, stop) = (held(context, partition.id), context.stop.clone());
-    let retained = blocking({
-        let log = Arc::clone(&log);
-        move || match eviction {
-            Some((retention, uploaded)) => evict(&log, retention, now_ms, up_to.min(uploaded)),
-            None => retain_all(&log, leads, now_ms, up_to, held.as_ref(), &stop),
-        }
-    })
-    .await;
+    let (held, pacer) = (held(context, partition.id), context.pacer(&partition));
+    let mut pace = Pace::new(context.limits.subscribe(), context.stop.clone(), pacer);
+    let retained = pacer
+        .run(Priority::Maintenance, {
+            let log = Arc::clone(&log);
+            move || match eviction {
+                Some((retention, uploaded)) => evict(&log, retention, now_ms, up_to.min(uploaded)),
+                None => retain_all(&log, leads, now_ms, up_to, held.as_ref(), &mut pace),
+            }
+        })
+        .await;
     let result = retained.map_err(|lost| lost.to_string());
     if let Ok(Ok(Some(timestamp))) = result {
         let partition = partition.id;
@@ -222,7 +198,7 @@ fn retain_all(
     now_ms: i64,
     up_to: Offset,
     held: Option<&Held>,
-    stop: &CancellationToken,
+    pace: &mut Pace,
 ) -> Result<Option<i64>, LogError> {
     let future_timestamp_ms = loop {
         if !leads {
@@ -233,8 +209,7 @@ fn retain_all(
             break done.future_timestamp_ms;
         }
     };
-    let mut pace = |_| if stop.is_cancelled() { Break(()) } else { Continue(()) };
-    match held.map(|held| log.thin(now_ms, up_to, held, &mut pace)) {
+    match held.map(|held| log.thin(now_ms, up_to, held, &mut |_| pace.did(0))) {
         // As after a failed compaction, the log is unchanged and usable.
         Some(Err(error)) if log.offline_reason().is_none() => {
             tracing::warn!(%error, "failed to remove finished jobs");
@@ -247,9 +222,13 @@ fn retain_all(
 
 /// A failed disk takes the partition offline. A full one is retried at the next interval.
 fn settle(partition: &Partition, what: &str, result: Result<Result<(), LogError>, String>) {
+    let is_online = partition.log().is_some_and(|log| log.offline_reason().is_none());
     let reason = match result {
         Ok(Ok(()) | Err(LogError::Offline { .. })) => return,
-        Ok(Err(error @ LogError::DiskFull { .. })) => {
+        Ok(Err(error))
+            if is_online
+                && (error.is_transient() || matches!(error, LogError::DiskFull { .. })) =>
+        {
             tracing::warn!(
                 partition = %partition.id,
                 %error,

@@ -6,15 +6,17 @@
 use crate::flow::{CATCH_UP_TURN_BYTES, PIECE_BYTES, Traffic, is_whole};
 use crate::local::serve::outgoing::{Queues, Responses, answer};
 use crate::local::serve::read;
+use crate::local::state::pacer::timed;
 use crate::local::state::session::{Read, Session, Turn};
 use crate::local::state::throttle::Traffics;
+use crate::pacing::Priority;
 use ottla_host::blocking;
 use ottla_proto::internal::v1::Piece;
 use ottla_proto::internal::v1::replicate_response::Message as Body;
 use std::sync::Arc;
 
-/// Bytes of all partitions in one turn of reading from the disk for in-sync followers, which
-/// is how far it reads ahead of the socket.
+/// Bytes of all partitions in one turn of reading from the disk, which is how far it reads ahead of
+/// the socket. A follower writes that much only once, past its journal.
 const TURN_BYTES: usize = 512 * 1024;
 
 /// Partitions in such a turn, so that one call of a blocking thread serves many partitions
@@ -50,13 +52,15 @@ async fn from_disk(
             None => None,
         };
         let reader = Arc::clone(session);
-        let reads = match blocking(move || read_turns(&reader, traffic)).await {
-            Ok(reads) => reads,
-            Err(lost) => {
-                tracing::error!(error = %lost, "failed to read records for a follower");
-                return;
-            }
-        };
+        let limit = if admitted.is_some() { CATCH_UP_TURN_BYTES } else { TURN_BYTES };
+        let (reads, took) =
+            match blocking(move || timed(|| read_turns(&reader, traffic, limit))).await {
+                Ok(reads) => reads,
+                Err(lost) => {
+                    tracing::error!(error = %lost, "failed to read records for a follower");
+                    return;
+                }
+            };
         let bytes = reads.iter().map(|(_, read)| read.bytes()).sum();
         traffics.count(traffic, bytes);
         if let Some(throttle) = throttle {
@@ -87,6 +91,15 @@ async fn from_disk(
             return;
         }
         turns.iter().for_each(|turn| session.release(turn));
+        let moved_from = turns
+            .first()
+            .filter(|_| traffic == Traffic::Moving)
+            .and_then(|it| it.partition.directory());
+        let pause = moved_from
+            .map(|directory| traffics.pacers[directory].pause_after(Priority::Maintenance, took));
+        if let Some(pause) = pause.filter(|it| !it.is_zero()) {
+            tokio::time::sleep(pause).await;
+        }
     }
 }
 
@@ -113,8 +126,7 @@ async fn send_in_pieces(
     responses.send(answer(body)).await.is_ok()
 }
 
-fn read_turns(session: &Session, traffic: Traffic) -> Vec<(Turn, Read)> {
-    let limit = if traffic.in_sync() { TURN_BYTES } else { CATCH_UP_TURN_BYTES };
+fn read_turns(session: &Session, traffic: Traffic, limit: usize) -> Vec<(Turn, Read)> {
     let (mut reads, mut bytes) = (Vec::new(), 0);
     while bytes < limit && reads.len() < PARTITIONS_PER_TURN {
         let Some(mut turn) = session.next(traffic) else { break };

@@ -126,7 +126,11 @@ async fn converse(
         None => return,
     };
     let node = NodeId(greeted.node_id);
-    let session = context.sessions.begin(&greeted, context.clock);
+    let session = context.sessions.begin(
+        &greeted,
+        context.clock,
+        context.limits().catch_up_min_bytes_per_second,
+    );
     let peer = Peer { node, stream: session.stream() };
     let broker_epoch = BrokerEpoch(greeted.broker_epoch);
     let mut followed = BTreeSet::new();

@@ -6,10 +6,9 @@
 use ottla_commitlog::Recovery;
 use tokio::sync::{AcquireError, Semaphore, SemaphorePermit, watch};
 
-/// Logs opened at the same time in one data directory. Most of the time is spent on syncs of
-/// small files, which a disk batches; more threads would only make it seek. Each holds a scan
-/// buffer of 1 MiB that grows to the largest batch found.
-const OPENS_PER_DIRECTORY: usize = 4;
+/// Logs opened at the same time in one data directory. Most of the time is spent waiting for small
+/// reads and syncs. Each holds a scan buffer of 1 MiB that grows to the largest batch found.
+const OPENS_PER_DIRECTORY: usize = 8;
 
 /// Progress of opening the logs that this node had at its start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

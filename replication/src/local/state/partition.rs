@@ -226,12 +226,17 @@ impl Partition {
         *self.adding.lock() = adding;
     }
 
+    /// Whether a reassignment is adding a replica on `node`.
+    pub(crate) fn is_adding(&self, node: NodeId) -> bool {
+        self.adding.lock().contains(&node)
+    }
+
     /// The kind of traffic to `follower`. If the high watermark waits for it, that is always
     /// live traffic, whether it is in the ISR yet or not.
     pub(crate) fn traffic_to(&self, follower: NodeId) -> Traffic {
         if self.followers.waits_for(follower) {
             Traffic::Live
-        } else if self.adding.lock().contains(&follower) {
+        } else if self.is_adding(follower) {
             Traffic::Moving
         } else {
             Traffic::CatchUp

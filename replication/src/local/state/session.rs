@@ -37,9 +37,15 @@ impl Sessions {
         self.open.lock().get(&stream).map(Arc::clone)
     }
 
-    pub(crate) fn begin(&self, greeted: &Hello, clock: Clock) -> Arc<Session> {
+    pub(crate) fn begin(
+        &self,
+        greeted: &Hello,
+        clock: Clock,
+        min_catch_up_rate: u64,
+    ) -> Arc<Session> {
         let stream = self.last.fetch_add(1, Ordering::Relaxed) + 1;
         let session = Arc::new(Session::new(stream, greeted, clock));
+        session.state.lock().schedule.set_min_rate(min_catch_up_rate, clock.micros());
         self.open.lock().insert(stream, Arc::clone(&session));
         session
     }
@@ -60,6 +66,8 @@ struct Served {
     cold: bool,
     /// Whether it is in `State::late`.
     is_late: bool,
+    /// The log's appended bytes when they were last counted, unless the follower is in sync.
+    appended: Option<u64>,
     partition: Arc<Partition>,
 }
 
@@ -141,7 +149,8 @@ impl Session {
     pub(crate) fn serve(&self, partition: &Arc<Partition>, of: SessionRef, from: Offset) {
         let partition = Arc::clone(partition);
         let (id, told) = (partition.id, None);
-        let served = Served { of, next: from, told, cold: false, is_late: false, partition };
+        let served =
+            Served { of, next: from, told, cold: false, is_late: false, appended: None, partition };
         let mut state = self.state.lock();
         state.answers.remove(&id);
         state.served.insert(id, served);
@@ -239,8 +248,14 @@ impl Session {
     }
 
     fn ready(&self, state: &mut State, id: PartitionId) -> bool {
-        let Some(served) = state.served.get(&id) else { return false };
-        state.schedule.ready(id, self.traffic(served));
+        let Some(served) = state.served.get_mut(&id) else { return false };
+        let traffic = self.traffic(served);
+        state.schedule.ready(id, traffic);
+        let total =
+            served.partition.log().filter(|_| !traffic.in_sync()).map(|log| log.appended_bytes());
+        if let Some((before, total)) = std::mem::replace(&mut served.appended, total).zip(total) {
+            state.schedule.appended(traffic, total - before);
+        }
         self.tell(state);
         true
     }

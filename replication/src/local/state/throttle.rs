@@ -3,6 +3,7 @@
 
 use crate::flow::{Bucket, Traffic};
 use crate::local::state::clock::Clock;
+use crate::local::state::pacer::Pacer;
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -66,12 +67,15 @@ pub(crate) struct Traffics {
     pub(crate) catch_up: Throttle,
     /// For replicas that a reassignment adds.
     pub(crate) moving: Throttle,
+    /// Of each data directory.
+    pub(crate) pacers: Vec<Pacer>,
     sent: [AtomicU64; Traffic::ALL.len()],
 }
 
 impl Traffics {
-    pub(crate) fn new(clock: Clock, catch_up: u64, moving: u64) -> Self {
+    pub(crate) fn new(clock: Clock, catch_up: u64, moving: u64, pacers: Vec<Pacer>) -> Self {
         Self {
+            pacers,
             catch_up: Throttle::new(clock, catch_up),
             moving: Throttle::new(clock, moving),
             sent: Default::default(),

@@ -164,6 +164,11 @@ impl Log {
                 Ok(CompactionEnd::Overtaken)
             }
             Err(Stop::Failed(LogError::OutOfRange { .. })) => Ok(CompactionEnd::Overtaken),
+            Err(Stop::Failed(error))
+                if error.is_transient() && self.bounds().start > range.start =>
+            {
+                Ok(CompactionEnd::Overtaken)
+            }
             Err(Stop::Failed(error)) => {
                 self.state.write().uncleanable |= matches!(error, LogError::Corrupt { .. });
                 Err(error)
@@ -273,7 +278,9 @@ impl Log {
     /// disk that failed.
     fn stopped(&self, stop: Stop) -> Stop {
         match stop {
-            Stop::Failed(error @ LogError::Io { operation, .. }) if operation != "read" => {
+            Stop::Failed(error @ LogError::Io { operation, .. })
+                if operation != "read" && !error.is_transient() =>
+            {
                 Stop::Failed(self.offline_unless_full(error))
             }
             stop => stop,

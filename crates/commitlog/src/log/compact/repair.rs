@@ -114,7 +114,7 @@ impl Log {
         let bounds = self.bounds();
         let slots = self.state.read().slots.clone();
         let mut epochs = Epochs::default();
-        for slot in &slots {
+        for slot in slots.iter() {
             let mut walker = slot.segment.walk(0, slot.size, HEADERS_CHUNK_BYTES);
             while let Some((header, position)) = walker.next_header()? {
                 if header.last_offset() < bounds.start {
@@ -227,6 +227,7 @@ impl Repair {
         }
         let written = self.new.segment.file.write_all_at(position, &[&accepted]);
         written.map_err(|error| LogError::io("write", &self.path, error))?;
+        self.new.segment.file.start_writeback();
         Ok(accepted.len() as u64)
     }
 
@@ -311,7 +312,7 @@ impl Repair {
         if !self.remaining.is_empty() {
             let segment = Segment::create(log.vfs(), &log.dir, self.remaining.start)?;
             let error = LogError::corrupt(&segment.path, 0, "its records are missing");
-            log.state.write().slots.insert(at + 1, Slot { segment: segment.into(), size: 0 });
+            log.state.write().slots_mut().insert(at + 1, Slot { segment: segment.into(), size: 0 });
             log.note_corruption(&error);
         }
         Ok(true)

@@ -14,8 +14,8 @@ use crate::log::{Log, MAX_SEGMENT_BYTES, Slot};
 use crate::vfs::VfsFile as _;
 use bytes::Bytes;
 
-/// Bytes that are gathered for one write.
-const WRITE_CHUNK_BYTES: usize = 1024 * 1024;
+/// Bytes per write and sync. Live writes would wait behind one sync of a whole segment.
+const WRITE_CHUNK_BYTES: usize = 512 * 1024;
 
 /// A rewritten segment, in a file named `….cleaned`.
 pub(super) struct Rewritten {
@@ -80,10 +80,6 @@ pub(super) fn rewrite(
     out.put_pending()?;
     out.flush()?;
     let Output { segment, written: size, changed, removed, .. } = out;
-    segment.file.sync_data().map_err(|source| {
-        let operation = "fdatasync";
-        LogError::Io { operation, path: path.clone(), source }
-    })?;
     Ok(Rewritten {
         slot: Slot { segment: segment.into(), size },
         changed,
@@ -206,6 +202,8 @@ impl Output<'_> {
         let written = self.segment.file.write_all_at(self.written, &[&self.buffer]);
         let path = || cleaned_path(&self.log.dir, self.segment.base);
         written.map_err(|error| LogError::io("write", &path(), error))?;
+        let synced = self.segment.file.sync_data();
+        synced.map_err(|source| LogError::Io { operation: "fdatasync", path: path(), source })?;
         self.written += self.buffer.len() as u64;
         self.buffer.clear();
         Ok(())

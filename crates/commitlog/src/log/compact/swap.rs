@@ -59,16 +59,16 @@ impl Log {
         (self.vfs().rename(&cleaned_path(&self.dir, base), &swap))
             .map_err(|error| self.offline_unless_full(LogError::io("rename", &swap, error)))?;
         self.sync_dir()?;
-        // A reader of the old segments must neither use the new indexes nor overwrite them.
-        for slot in old {
-            slot.segment.index.lock().detach(self.vfs());
-            slot.segment.aborted.lock().detach(self.vfs());
-        }
         let segment = std::sync::Arc::clone(&new.slot.segment);
         {
             let mut state = self.state.write();
             let at = place_of(&state.slots, old).expect("nobody else changes finished segments");
-            state.slots.splice(at..at + old.len(), [new.slot]);
+            state.slots_mut().splice(at..at + old.len(), [new.slot]);
+        }
+        // A reader of the old segments must neither use the new files nor overwrite them.
+        for slot in old {
+            slot.segment.retire();
+            slot.segment.aborted.lock().detach(self.vfs());
         }
         self.tail.forget_below(end);
         let replaced: Vec<Offset> = old.iter().map(|slot| slot.segment.base).collect();
@@ -82,7 +82,7 @@ impl Log {
         };
         replace(self.vfs(), &self.dir, &swap, base, &replaced, write_indexes)
             .map_err(|error| self.offline(error))?;
-        segment.index.lock().forget();
+        segment.unpin(&self.shared.files);
         Ok(true)
     }
 }

@@ -17,10 +17,12 @@ mod table;
 use table::Entry;
 
 use crate::format::BatchHeader;
-use crate::vfs::Vfs;
+use crate::vfs::{Vfs, VfsFile};
 use ottla_proto::Offset;
+use parking_lot::Mutex;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 use table::Table;
 
 /// Entries of the active segment that are gathered for one write: a page. If they are lost, a
@@ -92,6 +94,8 @@ pub(super) struct Index {
     times: Table<TimeEntry>,
     /// Bytes appended to the segment since the last offset entry.
     bytes_since: u64,
+    /// The end of the last batch; 0 if the files were not loaded.
+    pub(super) size: u64,
     largest: Largest,
     /// Largest timestamp of the segment's first batch, once known.
     first_timestamp: Option<i64>,
@@ -108,6 +112,28 @@ enum Largest {
     Known(Option<TimeEntry>),
 }
 
+/// The last entry whose batch ends at or before `relative`. A walk to that offset may start there.
+pub(super) fn floor(
+    index: &Mutex<Index>,
+    vfs: &dyn Vfs,
+    relative: u32,
+) -> io::Result<Option<OffsetEntry>> {
+    let low = |entry: &OffsetEntry| entry.relative <= relative;
+    let search = index.lock().offsets.search(vfs, low)?;
+    search.finish(low)
+}
+
+/// The last entry whose timestamp is at most `timestamp`.
+pub(super) fn floor_time(
+    index: &Mutex<Index>,
+    vfs: &dyn Vfs,
+    timestamp: i64,
+) -> io::Result<Option<TimeEntry>> {
+    let low = |entry: &TimeEntry| entry.timestamp <= timestamp;
+    let search = index.lock().times.search(vfs, low)?;
+    search.finish(low)
+}
+
 impl Index {
     /// For an empty segment. Existing files are replaced.
     pub(super) fn empty(log: &Path) -> Self {
@@ -115,6 +141,7 @@ impl Index {
             offsets: Table::empty(log.with_extension("index")),
             times: Table::empty(log.with_extension("timeindex")),
             bytes_since: 0,
+            size: 0,
             largest: Largest::Known(None),
             first_timestamp: None,
             detached: false,
@@ -124,18 +151,14 @@ impl Index {
     /// For a finished segment, whose files are not read yet.
     pub(super) fn on_disk(log: &Path) -> Self {
         Self {
-            offsets: Table::on_disk(log.with_extension("index")),
-            times: Table::on_disk(log.with_extension("timeindex")),
+            offsets: Table::sealed(log.with_extension("index")),
+            times: Table::sealed(log.with_extension("timeindex")),
             bytes_since: 0,
+            size: 0,
             largest: Largest::Unknown,
             first_timestamp: None,
             detached: false,
         }
-    }
-
-    /// Whether the segment is finished and its entries are not in memory.
-    pub(super) fn is_on_disk(&self) -> bool {
-        self.offsets.is_on_disk()
     }
 
     /// Notes a batch that was appended to the segment with base offset `base`. One batch every
@@ -161,6 +184,7 @@ impl Index {
             self.bytes_since = 0;
         }
         self.bytes_since += header.total_len() as u64;
+        self.size = u64::from(position) + header.total_len() as u64;
     }
 
     /// Raises the segment's largest timestamp.
@@ -174,36 +198,17 @@ impl Index {
 
     fn push_largest(&mut self) {
         if let Largest::Known(Some(largest)) = self.largest {
-            let last = self.times.resident().last();
-            if last.is_none_or(|last| last.timestamp < largest.timestamp) {
-                self.times.push(largest);
-            }
+            self.times.push(largest);
         }
     }
 
-    /// Number of entries in memory, of the index that has more.
-    pub(super) fn resident_len(&self) -> usize {
-        self.offsets.resident().len().max(self.times.resident().len())
+    /// Number of entries, of the index that has more.
+    pub(super) fn len(&self) -> usize {
+        self.offsets.len().max(self.times.len())
     }
 
-    /// The last entry whose batch ends at or before `relative`, from which a walk to that
-    /// offset may start. On an error the index must be rebuilt.
-    pub(super) fn floor(
-        &mut self,
-        vfs: &dyn Vfs,
-        relative: u32,
-    ) -> io::Result<Option<OffsetEntry>> {
-        self.offsets.floor(vfs, |entry| entry.relative <= relative)
-    }
-
-    /// The last entry with a timestamp below `timestamp`: the first record with `timestamp`
-    /// comes after it. On an error the index must be rebuilt.
-    pub(super) fn floor_time(
-        &mut self,
-        vfs: &dyn Vfs,
-        timestamp: i64,
-    ) -> io::Result<Option<TimeEntry>> {
-        self.times.floor(vfs, |entry| entry.timestamp < timestamp)
+    pub(super) fn last(&self) -> (Option<OffsetEntry>, Option<TimeEntry>) {
+        (self.offsets.last(), self.times.last())
     }
 
     /// The largest timestamp with its batch, if it has been determined; `Some(None)` for a
@@ -215,13 +220,7 @@ impl Index {
         }
     }
 
-    /// The last entry of a finished segment's time index.
-    pub(super) fn last_time(&mut self, vfs: &dyn Vfs) -> io::Result<Option<TimeEntry>> {
-        self.times.floor(vfs, |_| true)
-    }
-
-    /// Keeps the result of [`Index::last_time`], unless another reader has determined it
-    /// meanwhile.
+    /// Keeps the last entry of the time index, unless another reader has determined it meanwhile.
     pub(super) fn believe_largest(&mut self, entry: TimeEntry) {
         if matches!(self.largest, Largest::Unknown) {
             self.largest = Largest::Known(Some(entry));
@@ -237,85 +236,73 @@ impl Index {
         self.first_timestamp = Some(timestamp);
     }
 
-    /// Writes the gathered entries if there are enough for a write.
-    pub(super) fn flush_if_due(&mut self, vfs: &dyn Vfs) -> io::Result<()> {
-        if self.offsets.unflushed() >= FLUSH_ENTRIES { self.flush(vfs) } else { Ok(()) }
+    /// Whether enough entries are in memory for a write.
+    pub(super) fn is_flush_due(&self) -> bool {
+        self.offsets.unwritten() >= FLUSH_ENTRIES
     }
 
-    /// Writes the gathered entries, the times first: a start reads headers only from the last
-    /// offset entry on, so the time index must have the largest timestamp up to there.
+    /// Writes the entries that are only in memory, if there are any.
     pub(super) fn flush(&mut self, vfs: &dyn Vfs) -> io::Result<()> {
-        self.times.flush(vfs)?;
-        self.offsets.flush(vfs)
+        if self.offsets.unwritten() == 0 || self.detached {
+            Ok(())
+        } else {
+            self.write(vfs).map(drop)
+        }
     }
 
-    /// Writes the files with all entries so far.
-    pub(super) fn write(&mut self, vfs: &dyn Vfs) -> io::Result<()> {
-        self.times.write(vfs)?;
-        self.offsets.write(vfs)
+    /// Writes and returns both files, the times first: a start reads headers only from the last
+    /// offset entry on, so the time index must have the largest timestamp up to there.
+    pub(super) fn write(&mut self, vfs: &dyn Vfs) -> io::Result<[Arc<dyn VfsFile>; 2]> {
+        Ok([self.times.write(vfs)?, self.offsets.write(vfs)?])
     }
 
-    /// Writes the files whole and syncs them, for a finished segment. If that fails they are
-    /// removed: a missing index is rebuilt, but one that ends early would hide the largest
-    /// timestamp.
+    /// Completes and syncs the files. If that fails they are removed: a missing index is rebuilt,
+    /// but one that ends early would hide the largest timestamp.
     pub(super) fn write_whole(&mut self, vfs: &dyn Vfs) -> io::Result<()> {
         self.push_largest();
-        let written = self.times.write_whole(vfs).and_then(|()| self.offsets.write_whole(vfs));
+        let written = self.write(vfs).and_then(|files| {
+            files.iter().for_each(|file| file.start_writeback());
+            files.iter().try_for_each(|file| file.sync_data())
+        });
         if written.is_err() {
             let _ = (self.times.remove_file(vfs), self.offsets.remove_file(vfs));
         }
         written
     }
 
-    /// Frees the memory of entries that are in the files.
-    pub(super) fn forget(&mut self) {
-        self.times.forget();
-        self.offsets.forget();
-    }
-
-    /// The file names are about to belong to another segment's indexes: keeps the entries for
-    /// readers of this one, and writes no more.
-    pub(super) fn detach(&mut self, vfs: &dyn Vfs) {
-        self.times.detach(vfs);
-        self.offsets.detach(vfs);
+    /// Stops using the files, because they are about to be removed or replaced.
+    pub(super) fn detach(&mut self) {
+        self.times.detach();
+        self.offsets.detach();
         self.detached = true;
     }
 
-    /// Reads the files into memory and checks that they could be the indexes of a segment of
-    /// `size` bytes. `InvalidData` if not. Returns the last entries.
-    pub(super) fn load(
-        &mut self,
-        vfs: &dyn Vfs,
-        size: u64,
-    ) -> io::Result<(Option<OffsetEntry>, Option<TimeEntry>)> {
-        // An entry covers more log than its own length.
-        self.offsets.load(vfs, size)?;
-        self.times.load(vfs, size)?;
-        let (offsets, times) = (self.offsets.resident(), self.times.resident());
-        let first = offsets.first().is_none_or(|entry| entry.position > 0);
-        let last = offsets.last().copied();
-        if !first || last.is_some_and(|entry| u64::from(entry.position) >= size) {
-            return Err(io::ErrorKind::InvalidData.into());
-        }
-        let largest = times.last().copied();
-        self.bytes_since = 0;
-        self.largest = Largest::Known(largest);
-        Ok((last, largest))
+    /// Prepares to continue the files of a segment of `size` bytes. The caller verifies the last entries.
+    pub(super) fn load(&mut self, vfs: &dyn Vfs, size: u64) -> io::Result<()> {
+        self.offsets.load(vfs)?;
+        self.times.load(vfs)?;
+        self.resume(size);
+        Ok(())
     }
 
-    /// Removes the entries of batches at or after `position`, which end at or after
-    /// `relative`. The entries must be in memory. Returns where the last remaining entry
-    /// points to: batches from there on must be noted again.
+    /// The same, after removing the entries of batches at or after `position`, which end at or after
+    /// `relative`.
     pub(super) fn truncate(
         &mut self,
         vfs: &dyn Vfs,
         position: u64,
         relative: u64,
-    ) -> io::Result<u64> {
-        self.offsets.truncate(vfs, |entry| u64::from(entry.position) < position)?;
-        self.times.truncate(vfs, |entry| u64::from(entry.relative) < relative)?;
-        self.bytes_since = 0;
-        self.largest = Largest::Known(self.times.resident().last().copied());
-        Ok(self.offsets.resident().last().map_or(0, |entry| u64::from(entry.position)))
+    ) -> io::Result<()> {
+        let is_valid = self.times.truncate(vfs, |entry| u64::from(entry.relative) < relative)?;
+        // Later batches are read again, because an invalid entry may have had their timestamp.
+        let timed = if is_valid { u32::MAX } else { self.times.last().map_or(0, |it| it.relative) };
+        self.offsets
+            .truncate(vfs, |it| u64::from(it.position) < position && it.relative <= timed)?;
+        self.resume(position);
+        Ok(())
+    }
+
+    fn resume(&mut self, size: u64) {
+        (self.size, self.bytes_since, self.largest) = (size, 0, Largest::Known(self.times.last()));
     }
 }

@@ -1,17 +1,14 @@
-//! A file of fixed-size entries in ascending order, and its entries in memory.
-//!
-//! The active segment keeps its entries in memory. Those of finished segments are searched on
-//! disk, so that memory does not grow with the log.
-//!
-//! Not its job: what the entries mean, and whether they are true.
+//! A file of fixed-size entries in ascending order. Only the entries that are not written yet are in
+//! memory, and the file is open only during a call.
 
 use crate::vfs::{Vfs, VfsFile};
-use std::io;
+use std::io::{self, ErrorKind::InvalidData};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Entries that a search on disk reads at once when it is that close.
-const SEARCH_BLOCK: u64 = 64;
+/// Entries per read.
+const BLOCK_ENTRIES: u64 = 64;
 
 pub(super) trait Entry: Copy {
     /// Bytes of an entry on disk.
@@ -29,209 +26,165 @@ pub(super) trait Entry: Copy {
 
 pub(super) struct Table<E> {
     path: PathBuf,
-    entries: Entries<E>,
+    /// The number of entries in the file, and the last one. `None` until the table is loaded.
+    stored: Option<(u64, Option<E>)>,
+    unwritten: Vec<E>,
 }
 
-enum Entries<E> {
-    /// All entries are in memory; the first `flushed` are in the file as well.
-    Resident { list: Vec<E>, flushed: usize },
-    /// Only in the file, which is opened at the first search.
-    OnDisk(Option<Arc<dyn VfsFile>>),
+/// A search that can finish without the index's lock, which appends need.
+pub(super) enum Search<E> {
+    Done(Option<E>),
+    InFile(Arc<dyn VfsFile>, u64),
 }
 
-/// Decodes a whole file. `None` if its entries are not in order or the last is not whole.
-fn parse<E: Entry>(bytes: &[u8]) -> Option<Vec<E>> {
-    if !bytes.len().is_multiple_of(E::LEN) {
-        return None;
+impl<E: Entry> Search<E> {
+    pub(super) fn finish(self, low: impl Fn(&E) -> bool) -> io::Result<Option<E>> {
+        // `low` holds for entries before `from`, and not for those from `to` on.
+        let (file, mut from, mut to) = match self {
+            Self::Done(found) => return Ok(found),
+            Self::InFile(file, count) => (file, 0, count),
+        };
+        // Most searches are for the end of a segment.
+        let mut probe = to.saturating_sub(BLOCK_ENTRIES);
+        while to - from > BLOCK_ENTRIES {
+            match low(&read(&*file, probe..probe + 1)?[0]) {
+                true => from = probe + 1,
+                false => to = probe,
+            }
+            probe = from.midpoint(to);
+        }
+        Ok(read_ordered(&*file, from.saturating_sub(1)..to)?.into_iter().take_while(low).last())
     }
-    let list: Vec<E> = bytes.chunks_exact(E::LEN).map(E::decode).collect();
-    list.windows(2).all(|pair| pair[0].precedes(&pair[1])).then_some(list)
 }
 
 impl<E: Entry> Table<E> {
     /// An empty table. An existing file of that name is replaced.
     pub(super) fn empty(path: PathBuf) -> Self {
-        Self { path, entries: Entries::Resident { list: Vec::new(), flushed: 0 } }
+        Self { path, stored: Some((0, None)), unwritten: Vec::new() }
     }
 
-    /// A table in a file that is not read yet.
-    pub(super) fn on_disk(path: PathBuf) -> Self {
-        Self { path, entries: Entries::OnDisk(None) }
+    pub(super) fn sealed(path: PathBuf) -> Self {
+        Self { path, stored: None, unwritten: Vec::new() }
     }
 
-    pub(super) fn is_on_disk(&self) -> bool {
-        matches!(self.entries, Entries::OnDisk(_))
-    }
-
-    /// Appends an entry, unless it does not follow the last one: then a batch on disk has a
-    /// false offset, and gets no entry.
+    /// Ignores an entry that is out of order, because its batch has a corrupt offset.
     pub(super) fn push(&mut self, entry: E) {
-        if let Entries::Resident { list, .. } = &mut self.entries
-            && list.last().is_none_or(|last| last.precedes(&entry))
-        {
-            list.push(entry);
+        if self.stored.is_some() && self.last().is_none_or(|last| last.precedes(&entry)) {
+            self.unwritten.push(entry);
         }
     }
 
-    /// The entries in memory.
-    pub(super) fn resident(&self) -> &[E] {
-        match &self.entries {
-            Entries::Resident { list, .. } => list,
-            Entries::OnDisk(_) => &[],
-        }
+    pub(super) fn last(&self) -> Option<E> {
+        self.unwritten.last().copied().or(self.stored?.1)
     }
 
-    /// Number of entries in memory that are not in the file.
-    pub(super) fn unflushed(&self) -> usize {
-        match &self.entries {
-            Entries::Resident { list, flushed } => list.len() - flushed,
-            Entries::OnDisk(_) => 0,
-        }
+    fn stored(&self) -> u64 {
+        self.stored.map_or(0, |(count, _)| count)
     }
 
-    /// The last entry for which `low` holds; it must hold for a prefix of the entries. On an
-    /// error the file must not be used.
-    pub(super) fn floor(
-        &mut self,
-        vfs: &dyn Vfs,
-        low: impl Fn(&E) -> bool,
-    ) -> io::Result<Option<E>> {
-        match &mut self.entries {
-            Entries::Resident { list, .. } => {
-                let after = list.partition_point(low);
-                Ok(after.checked_sub(1).map(|index| list[index]))
+    pub(super) fn unwritten(&self) -> usize {
+        self.unwritten.len()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.stored() as usize + self.unwritten()
+    }
+
+    /// Starts a search for the last entry for which `low` holds. It must hold for a prefix.
+    pub(super) fn search(&self, vfs: &dyn Vfs, low: impl Fn(&E) -> bool) -> io::Result<Search<E>> {
+        match self.stored {
+            Some((_, last)) if last.as_ref().is_none_or(&low) => {
+                let below = &self.unwritten[..self.unwritten.partition_point(low)];
+                Ok(Search::Done(below.last().copied().or(last)))
             }
-            Entries::OnDisk(slot) => {
-                let file = match slot {
-                    Some(file) => Arc::clone(file),
-                    None => Arc::clone(slot.insert(vfs.open_read_only(&self.path)?)),
-                };
-                floor_on_disk(&*file, low)
-            }
+            Some((count, _)) => Ok(Search::InFile(vfs.open_read_only(&self.path)?, count)),
+            None => self.open(vfs).map(|(file, count)| Search::InFile(file, count)),
         }
     }
 
-    /// Writes the entries that are only in memory.
-    pub(super) fn flush(&mut self, vfs: &dyn Vfs) -> io::Result<()> {
-        if let Entries::Resident { list, flushed } = &mut self.entries
-            && (*flushed < list.len())
-        {
-            let file = if *flushed == 0 { vfs.create(&self.path)? } else { vfs.open(&self.path)? };
-            let mut bytes = Vec::with_capacity((list.len() - *flushed) * E::LEN);
-            list[*flushed..].iter().for_each(|entry| entry.encode(&mut bytes));
-            file.write_all_at((*flushed * E::LEN) as u64, &[&bytes])?;
-            *flushed = list.len();
+    fn open(&self, vfs: &dyn Vfs) -> io::Result<(Arc<dyn VfsFile>, u64)> {
+        let file = vfs.open_read_only(&self.path)?;
+        match file.len()? {
+            len if len.is_multiple_of(E::LEN as u64) => Ok((file, len / E::LEN as u64)),
+            _ => Err(InvalidData.into()),
         }
-        Ok(())
     }
 
-    /// Writes all entries, and removes the rest of an older file.
-    pub(super) fn write(&mut self, vfs: &dyn Vfs) -> io::Result<()> {
-        if let Entries::Resident { list, flushed } = &self.entries
-            && (list.is_empty() || *flushed == 0)
-        {
-            vfs.create(&self.path)?;
+    /// Writes the remaining entries, and returns the file.
+    pub(super) fn write(&mut self, vfs: &dyn Vfs) -> io::Result<Arc<dyn VfsFile>> {
+        let is_new = matches!(self.stored, Some((0, _)));
+        let file = if is_new { vfs.create(&self.path)? } else { vfs.open(&self.path)? };
+        if !self.unwritten.is_empty() {
+            let mut bytes = Vec::with_capacity(self.unwritten.len() * E::LEN);
+            self.unwritten.iter().for_each(|entry| entry.encode(&mut bytes));
+            file.write_all_at(self.stored() * E::LEN as u64, &[&bytes])?;
+            (self.stored, self.unwritten) = (Some((self.len() as u64, self.last())), Vec::new());
         }
-        self.flush(vfs)
+        Ok(file)
     }
 
-    /// The same, and syncs the file. The entries stay in memory.
-    pub(super) fn write_whole(&mut self, vfs: &dyn Vfs) -> io::Result<()> {
-        if !self.is_on_disk() {
-            self.write(vfs)?;
-            vfs.open(&self.path)?.sync_data()?;
-        }
-        Ok(())
-    }
-
-    /// Removes the file, which may be incomplete.
-    pub(super) fn remove_file(&mut self, vfs: &dyn Vfs) -> io::Result<()> {
-        if let Entries::Resident { flushed, .. } = &mut self.entries {
-            *flushed = 0;
-        }
+    /// Removes the file, which may be incomplete. A search for its entries then fails.
+    pub(super) fn remove_file(&self, vfs: &dyn Vfs) -> io::Result<()> {
         vfs.remove_file(&self.path)
     }
 
-    /// Opens the file and keeps it open, before the name belongs to another one. If there is
-    /// no file there are no entries.
-    pub(super) fn detach(&mut self, vfs: &dyn Vfs) {
-        if matches!(self.entries, Entries::OnDisk(None)) {
-            self.entries = match vfs.open_read_only(&self.path) {
-                Ok(file) => Entries::OnDisk(Some(file)),
-                Err(_) => Entries::Resident { list: Vec::new(), flushed: 0 },
-            };
-        }
+    /// Forgets the entries in the file. Searches then find an earlier entry, or none.
+    pub(super) fn detach(&mut self) {
+        self.stored = Some((0, None));
     }
 
-    /// Frees the memory of a file that is whole.
-    pub(super) fn forget(&mut self) {
-        if self.unflushed() == 0 {
-            self.entries = Entries::OnDisk(None);
-        }
+    /// Prepares to continue the file, of which it reads only the end.
+    pub(super) fn load(&mut self, vfs: &dyn Vfs) -> io::Result<()> {
+        let (file, count) = self.open(vfs)?;
+        let last = read_ordered(&*file, count.saturating_sub(BLOCK_ENTRIES)..count)?.pop();
+        (self.stored, self.unwritten) = (Some((count, last)), Vec::new());
+        Ok(())
     }
 
-    /// Reads the file into memory. `InvalidData` if it is not a table of at most `limit`
-    /// bytes.
-    pub(super) fn load(&mut self, vfs: &dyn Vfs, limit: u64) -> io::Result<()> {
-        let file = vfs.open_read_only(&self.path)?;
+    /// Keeps the entries for which `keep` holds; it must hold for a prefix. Returns false if entries
+    /// were removed for being invalid, as the unsynced ones may be after a power loss.
+    pub(super) fn truncate(
+        &mut self,
+        vfs: &dyn Vfs,
+        keep: impl Fn(&E) -> bool,
+    ) -> io::Result<bool> {
+        self.unwritten.truncate(self.unwritten.partition_point(&keep));
+        if self.stored.is_some_and(|(_, last)| last.as_ref().is_none_or(&keep)) {
+            return Ok(true);
+        }
+        let (file, entry_len) = (vfs.open(&self.path)?, E::LEN as u64);
         let len = file.len()?;
-        if len > limit {
-            return Err(io::ErrorKind::InvalidData.into());
-        }
-        let mut bytes = Vec::new();
-        file.read_at(0, len as usize, &mut bytes)?;
-        let list = parse(&bytes).ok_or(io::ErrorKind::InvalidData)?;
-        self.entries = Entries::Resident { flushed: list.len(), list };
-        Ok(())
-    }
-
-    /// Keeps the entries for which `keep` holds; it must hold for a prefix of them. They must
-    /// be in memory.
-    pub(super) fn truncate(&mut self, vfs: &dyn Vfs, keep: impl Fn(&E) -> bool) -> io::Result<()> {
-        if let Entries::Resident { list, flushed } = &mut self.entries {
-            list.truncate(list.partition_point(keep));
-            if *flushed > list.len() {
-                *flushed = list.len();
-                vfs.open(&self.path)?.set_len((list.len() * E::LEN) as u64)?;
+        let mut count = self.stored.map_or(len / entry_len, |(count, _)| count);
+        let (mut block, mut is_valid) = (Vec::<E>::new(), len.is_multiple_of(entry_len));
+        let last = loop {
+            if block.len() < 2 {
+                block = read(&*file, count.saturating_sub(BLOCK_ENTRIES)..count)?;
             }
+            let Some(last) = block.pop() else { break None };
+            let is_ordered = block.last().is_none_or(|before| before.precedes(&last));
+            if is_ordered && keep(&last) {
+                break Some(last);
+            }
+            is_valid &= is_ordered;
+            count -= 1;
+        };
+        if count * entry_len < len {
+            file.set_len(count * entry_len)?;
         }
-        Ok(())
+        self.stored = Some((count, last));
+        Ok(is_valid)
     }
 }
 
-/// Binary search by positioned reads, which ends with one block.
-fn floor_on_disk<E: Entry>(file: &dyn VfsFile, low: impl Fn(&E) -> bool) -> io::Result<Option<E>> {
-    let len = file.len()?;
-    if len % E::LEN as u64 != 0 {
-        return Err(io::ErrorKind::InvalidData.into());
-    }
-    let mut buffer = Vec::with_capacity(SEARCH_BLOCK as usize * E::LEN);
-    // `low` holds for entries before `from`, and not for those from `to` on.
-    let (mut from, mut to) = (0, len / E::LEN as u64);
-    while to - from > SEARCH_BLOCK {
-        let middle = from + (to - from) / 2;
-        if low(&read_entries::<E>(file, middle, 1, &mut buffer)?[0]) {
-            from = middle + 1;
-        } else {
-            to = middle;
-        }
-    }
-    // If it holds for none in this block, the answer is the last one known before.
-    let first = from.saturating_sub(1);
-    let block = read_entries::<E>(file, first, to - first, &mut buffer)?;
-    Ok(block.into_iter().take_while(low).last())
-}
-
-fn read_entries<E: Entry>(
-    file: &dyn VfsFile,
-    first: u64,
-    count: u64,
-    buffer: &mut Vec<u8>,
-) -> io::Result<Vec<E>> {
-    buffer.clear();
-    let wanted = count as usize * E::LEN;
-    if file.read_at(first * E::LEN as u64, wanted, buffer)? != wanted {
+fn read<E: Entry>(file: &dyn VfsFile, entries: Range<u64>) -> io::Result<Vec<E>> {
+    let (mut bytes, len) = (Vec::new(), (entries.end - entries.start) as usize * E::LEN);
+    if file.read_at(entries.start * E::LEN as u64, len, &mut bytes)? != len {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    Ok(buffer.chunks_exact(E::LEN).map(E::decode).collect())
+    Ok(bytes.chunks_exact(E::LEN).map(E::decode).collect())
+}
+
+fn read_ordered<E: Entry>(file: &dyn VfsFile, entries: Range<u64>) -> io::Result<Vec<E>> {
+    let entries = read(file, entries)?;
+    if entries.is_sorted_by(E::precedes) { Ok(entries) } else { Err(InvalidData.into()) }
 }

@@ -3,6 +3,7 @@
 //! It is extended with zeros ahead of its frames, and overwritten in later turns, so that most
 //! syncs change no file system metadata.
 
+use super::epochs::EpochsFile;
 use super::frame::HEADER_BYTES;
 use crate::vfs::{Vfs, VfsFile};
 use crate::{Log, LogError, Shared};
@@ -15,7 +16,41 @@ use std::time::Instant;
 /// The number of steps in which a file grows to its full size.
 const GROWTH_STEPS: u64 = 64;
 
-pub(super) type Logs = HashMap<Arc<str>, Weak<Log>, foldhash::fast::FixedState>;
+const MAX_PADDING_BYTES: u64 = 512 * 1024;
+
+/// For a larger frame, the zeros would cost more than the change of metadata.
+const MAX_PADDED_FRAME_BYTES: u64 = 64 * 1024;
+
+const PAGE_BYTES: u64 = 4096;
+
+pub(super) type Logs = HashMap<Arc<str>, Dependent, foldhash::fast::FixedState>;
+
+/// The files of a log that are durable only through the journal.
+#[derive(Clone, Default)]
+pub(super) struct Dependent {
+    /// Set if it has appends.
+    pub(super) log: Option<Weak<Log>>,
+    pub(super) epochs: Option<Arc<EpochsFile>>,
+}
+
+impl Dependent {
+    pub(super) fn open_log(&self) -> Option<Arc<Log>> {
+        self.log.as_ref()?.upgrade()
+    }
+
+    /// The sync reports a failed write.
+    pub(super) fn start_writeback(&self) {
+        drop(self.open_log().map(|log| log.start_writeback()));
+    }
+
+    /// Makes the log independent of the journal.
+    pub(super) fn sync(&self, vfs: &dyn Vfs) -> Result<(), LogError> {
+        self.epochs.iter().try_for_each(|file| file.sync(vfs))?;
+        let dropped =
+            || LogError::Offline { reason: "a log was dropped without a sync".to_owned() };
+        self.log.iter().try_for_each(|log| log.upgrade().ok_or_else(dropped)?.sync_journaled())
+    }
+}
 
 pub(super) struct JournalFile {
     path: PathBuf,
@@ -24,7 +59,7 @@ pub(super) struct JournalFile {
     /// The end of the last frame.
     len: u64,
     /// The length of the file.
-    allocated: u64,
+    pub(super) allocated: u64,
     first_sequence: u64,
     /// The logs whose records replay would apply.
     pub(super) logs: Logs,
@@ -37,6 +72,13 @@ impl JournalFile {
 
     pub(super) fn len(&self) -> u64 {
         self.len
+    }
+
+    /// Whether it is as small as a file on a volume gets, which always has one frame.
+    pub(super) fn is_minimal(&self) -> bool {
+        self.logs.is_empty()
+            && self.allocated <= self.len + MAX_PADDING_BYTES
+            && self.len < PAGE_BYTES
     }
 
     pub(super) fn first_sequence(&self) -> Option<u64> {
@@ -56,7 +98,14 @@ impl JournalFile {
             None => self.file.insert(create(shared.vfs(), &self.path)?),
         };
         let end = self.len + frame.iter().map(|piece| piece.len() as u64).sum::<u64>();
-        let padding = if end > self.allocated { full_bytes / GROWTH_STEPS } else { 0 };
+        let padding = if end <= self.allocated {
+            // The system would first read a page that is overwritten only in part.
+            end.next_multiple_of(PAGE_BYTES).min(self.allocated) - end
+        } else if end - self.len <= MAX_PADDED_FRAME_BYTES {
+            MAX_PADDING_BYTES.min(full_bytes / GROWTH_STEPS)
+        } else {
+            0
+        };
         file.write_all_at(self.len, &[frame, &[&vec![0; padding as usize]]].concat())
             .map_err(|error| LogError::io("write", &self.path, error))?;
         let started = Instant::now();
@@ -108,12 +157,4 @@ pub(super) fn truncate(file: &dyn VfsFile, path: &Path) -> Result<(), LogError> 
 /// An error that cannot be retried, even if its cause is a full disk.
 fn failure(operation: &'static str, path: &Path, source: io::Error) -> LogError {
     LogError::Io { operation, path: path.to_owned(), source }
-}
-
-/// Syncs the segments of all logs, so that they no longer depend on the journal.
-pub(super) fn sync_segments(logs: &Logs) -> Result<(), LogError> {
-    logs.iter().try_for_each(|(name, log)| match log.upgrade() {
-        Some(log) => log.sync_journaled(),
-        None => Err(LogError::Offline { reason: format!("{name} was dropped without a sync") }),
-    })
 }

@@ -4,6 +4,7 @@
 //! frame:  CRC-32C of the rest u32 · sequence u64 · length of the records u32 · records
 //! append: 1 · name length u16 · log name · segment u64 · position u64 · length u32 · bytes
 //! forget: 2 · name length u16 · log name
+//! epochs: 3 · name length u16 · log name · length u32 · the checkpoint of leader epochs
 //! ```
 
 use crate::format::{batch_headers, check_batch};
@@ -16,6 +17,16 @@ pub(super) const HEADER_BYTES: usize = 16;
 const CRC_BYTES: usize = 4;
 const APPEND: u8 = 1;
 const FORGET: u8 = 2;
+const EPOCHS: u8 = 3;
+
+/// More than any release writes.
+pub(super) const MAX_FRAME_BYTES: usize = 17 * 1024 * 1024;
+
+/// The sequence and the total length that a header claims.
+pub(super) fn peek(bytes: &[u8]) -> Option<(u64, usize)> {
+    let mut fields = bytes.get(CRC_BYTES..HEADER_BYTES)?;
+    Some((fields.get_u64(), HEADER_BYTES + fields.get_u32() as usize))
+}
 
 /// Builds a frame without copying the appended bytes.
 #[derive(Default)]
@@ -45,6 +56,12 @@ impl<'a> FrameBuilder<'a> {
     pub(super) fn forget(&mut self, log: &str) {
         self.start_record(FORGET, log);
         self.records.push((self.fields.len(), &[]));
+    }
+
+    pub(super) fn epochs(&mut self, log: &str, checkpoint: &'a Bytes) {
+        self.start_record(EPOCHS, log);
+        self.fields.put_u32(checkpoint.len() as u32);
+        self.records.push((self.fields.len(), std::slice::from_ref(checkpoint)));
     }
 
     fn start_record(&mut self, kind: u8, log: &str) {
@@ -81,6 +98,18 @@ pub(super) struct Append<'a> {
     pub(super) segment: Offset,
     pub(super) position: u64,
     pub(super) bytes: &'a [u8],
+}
+
+impl Append<'_> {
+    pub(super) fn end(&self) -> u64 {
+        self.position.saturating_add(self.bytes.len() as u64)
+    }
+}
+
+pub(super) enum Record<'a> {
+    Append(Append<'a>),
+    Forget,
+    Epochs(&'a [u8]),
 }
 
 impl<'a> Frame<'a> {
@@ -140,7 +169,8 @@ impl<'a> Frame<'a> {
     }
 
     fn has_intact_batches(&self) -> bool {
-        self.records().filter_map(|(_, append)| append).all(|Append { bytes, .. }| {
+        self.records().all(|(_, record)| {
+            let Record::Append(Append { bytes, .. }) = record else { return true };
             batch_headers(bytes)
                 .all(|it| it.is_ok_and(|(_, range)| check_batch(&bytes[range]).is_ok()))
         })
@@ -150,19 +180,23 @@ impl<'a> Frame<'a> {
         HEADER_BYTES + self.records.len()
     }
 
-    /// The name of each record's log, and its append; `None` for a forget record.
-    pub(super) fn records(&self) -> impl Iterator<Item = (&'a str, Option<Append<'a>>)> {
+    /// Each record, with the name of its log.
+    pub(super) fn records(&self) -> impl Iterator<Item = (&'a str, Record<'a>)> {
         let mut rest = self.records;
         std::iter::from_fn(move || {
             let (kind, length) = (rest.try_get_u8().ok()?, rest.try_get_u16().ok()?);
             let log = std::str::from_utf8(rest.split_off(..usize::from(length))?).ok()?;
             if kind == FORGET {
-                return Some((log, None));
+                return Some((log, Record::Forget));
+            }
+            if kind == EPOCHS {
+                let length = rest.try_get_u32().ok()?;
+                return Some((log, Record::Epochs(rest.split_off(..length as usize)?)));
             }
             let (segment, position) = (rest.try_get_u64().ok()?, rest.try_get_u64().ok()?);
             let length = rest.try_get_u32().ok()?;
             let bytes = rest.split_off(..length as usize)?;
-            Some((log, Some(Append { segment, position, bytes })))
+            Some((log, Record::Append(Append { segment, position, bytes })))
         })
     }
 }

@@ -1,7 +1,8 @@
 //! A log's side of the journal: the bytes that wait for it, and what it covers.
 
 use crate::LogError;
-use crate::log::{Log, State, Unsynced};
+use crate::log::{Log, State, Unsynced, Writer};
+use crate::vfs::VfsFile as _;
 use bytes::Bytes;
 use ottla_proto::Offset;
 use std::time::Duration;
@@ -67,8 +68,24 @@ impl Log {
     /// `Io` (offline now). An offline log tries too, because only its journal may have failed.
     pub fn write_back(&self) -> Result<(), LogError> {
         let segment = self.active_segment();
+        segment.flush_index_if_due(self.vfs());
         let written = segment.file.write_back(self.config().segment_bytes);
         written.map_err(|error| self.offline(LogError::io("write", &segment.path, error)))
+    }
+
+    /// The same, and has the system start to write them to the disk.
+    ///
+    /// # Errors
+    /// As [`Log::write_back`].
+    pub fn start_writeback(&self) -> Result<(), LogError> {
+        self.state.write().dirty_bytes = 0;
+        self.write_back().map(|()| self.active_segment().file.start_writeback())
+    }
+
+    /// The journaled bytes whose writeback has not started.
+    #[must_use]
+    pub fn dirty_bytes(&self) -> u64 {
+        self.state.read().dirty_bytes
     }
 
     pub(super) fn take_tail(&self) -> Option<UnsyncedTail> {
@@ -78,6 +95,7 @@ impl Log {
         }
         state.depends_on_journal = true;
         let Unsynced { appends, bytes, tail, .. } = std::mem::take(&mut state.unsynced);
+        state.dirty_bytes += bytes;
         drop(state);
         self.shared.figures().sync_appends.add(appends);
         self.shared.figures().sync_bytes.add(bytes);
@@ -109,16 +127,24 @@ impl Log {
         if !self.state.read().depends_on_journal {
             return Ok(());
         }
-        self.sync_with_gate().map(drop)
+        self.sync_beside_journal()
+    }
+
+    /// Syncs everything that is durable only in the journal.
+    pub(in crate::log) fn sync_dependents(&self) -> Result<(), LogError> {
+        let synced = self.journal.iter().try_for_each(|member| member.epochs.sync(self.vfs()));
+        synced.map_err(|error| self.offline(error)).and_then(|()| self.sync_journaled())
     }
 
     /// Makes the log independent of the journal before bytes are cut from it. The caller holds
     /// `writer` but not `gate`.
-    pub(in crate::log) fn leave_journal(&self) -> Result<(), LogError> {
+    pub(in crate::log) fn leave_journal(&self, writer: &mut Writer) -> Result<(), LogError> {
         let Some(member) = &self.journal else { return Ok(()) };
         // Without its tail, no commit can add a record after the one that forgets.
         self.state.write().unsynced.tail = None;
-        self.sync_journaled()?;
-        member.journal.forget(&member.name).map_err(|error| self.offline(error))
+        self.sync_dependents()?;
+        member.journal.forget(&member.name).map_err(|error| self.offline(error))?;
+        writer.has_journaled_epochs = false;
+        Ok(())
     }
 }

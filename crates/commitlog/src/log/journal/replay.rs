@@ -1,83 +1,120 @@
-//! Reads the journal after a crash, and restores the ends of the segments from it.
+//! Restores the ends of the segments from the journal after a crash.
 
-use super::FILE_NAMES;
+use super::contents::{Contents, JournalDamage, Opened};
 use super::file::truncate;
-use super::frame::{Append, Frame};
+use super::frame::Append;
+use super::volume::{self, Link};
 use crate::LogError;
+use crate::checkpoint::{read_plain, write_plain_atomically};
 use crate::format::{BatchHeader, check_batch};
-use crate::log::segment::{bases, log_path};
-use crate::log::segment_file::SegmentFile;
+use crate::log::segment::log_path;
 use crate::log::{EPOCHS_FILE, evidence, salvage};
-use crate::vfs::Vfs;
+use crate::vfs::{Vfs, VfsFile, create_dir_durably};
 use bytes::Bytes;
 use std::collections::BTreeMap;
 use std::io;
 use std::io::ErrorKind::{NotADirectory, NotFound};
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-/// More frames than a file holds. It tells later frames from arbitrary bytes.
-const MAX_SEQUENCE_GAP: u64 = 1 << 24;
-
-/// Writes the journal's appends to their segments, syncs those, and truncates the journal.
-pub(super) fn replay(vfs: &dyn Vfs, dir: &Path, now_ms: i64) -> Result<(), LogError> {
-    let files = read_files(vfs, dir)?;
-    let Contents { segments, skipped, corrupt } = contents(vfs, dir, &files)?;
-    if let Some(path) = corrupt {
-        tracing::error!(path = %path.display(), "the journal is corrupt: skipping the damaged frames");
-        mark_all_suspect(vfs, &dir.join("partitions"))?;
-    }
-    for (path, appends) in &skipped {
+/// Writes the journal's records to their logs, syncs those, and truncates the journal.
+pub(super) fn replay(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    volume: Option<&Path>,
+    now_ms: i64,
+) -> Result<(), LogError> {
+    let contents = Contents::read(vfs, dir, volume)?;
+    if let Some((path, reason)) = &contents.damage {
+        tracing::error!(path = %path.display(), reason, "the journal is damaged: its logs may lack records");
+        mark_all_suspect(vfs, &dir.join("partitions"), reason)?;
         // Recovery dates the log's own tail `now_ms`, and may give it the same name.
-        set_aside(vfs, path, appends, now_ms - 1)?;
+        match set_aside(vfs, &contents, now_ms - 1) {
+            Err(LogError::DiskFull { .. }) => {
+                tracing::warn!("no free space to set aside the journal's records")
+            }
+            result => result?,
+        }
     }
-    for (path, appends) in &segments {
-        let restore = || {
-            let file = vfs.open(path)?;
-            appends.iter().try_for_each(|one| file.write_all_at(one.position, &[one.bytes]))?;
-            file.sync_data()
-        };
-        restore().map_err(|error| LogError::io("replay the journal", path, error))?;
+    let segments = contents.fold(
+        |path| vfs.open(path),
+        |segment, (), append, is_skipped| {
+            if is_skipped {
+                Ok(())
+            } else {
+                segment.file.write_all_at(append.position, &[append.bytes])
+            }
+        },
+    )?;
+    segments.values().for_each(|(file, ())| file.start_writeback());
+    for (path, (file, ())) in &segments {
+        file.sync_data().map_err(|error| LogError::io("fdatasync", path, error))?;
+    }
+    for (segment, epochs) in
+        contents.logs.values().filter_map(|it| Some((&it.path, it.epochs.as_ref()?)))
+    {
+        let path = segment.with_file_name(EPOCHS_FILE);
+        restore_epochs(vfs, &path, epochs).map_err(|error| LogError::io("write", &path, error))?;
+    }
+    let link = Link::read(vfs, dir)?;
+    if let (Link::To(path, _), Some(replayed)) = (&link, &contents.sequences) {
+        volume::write_link(vfs, dir, path, &(replayed.end..replayed.end))?;
     }
     // The older file first: alone, it would lack the records that cancel some of its own.
-    for (path, _) in &files {
-        let file = vfs.open(path).map_err(|error| LogError::io("open", path, error))?;
-        truncate(&*file, path)?;
+    for path in contents.files.iter().map(|(file, _)| &file.path) {
+        truncate(&*vfs.open(path).map_err(|error| LogError::io("open", path, error))?, path)?;
     }
     if !segments.is_empty() {
         tracing::info!(dir = %dir.display(), logs = segments.len(), "replayed the journal");
     }
-    Ok(())
+    if matches!(link, Link::Absent) { Ok(()) } else { volume::remove_link(vfs, dir) }
+}
+
+/// After a kill the file only needs a sync, which is faster, and works on a full disk.
+fn restore_epochs(vfs: &dyn Vfs, path: &Path, epochs: &[u8]) -> io::Result<()> {
+    let is_synced = vfs.open(path).and_then(|it| it.sync_data().and(it.drop_clean_cache())).is_ok();
+    match read_plain(vfs, path) {
+        Ok(Some(stored)) if is_synced && stored == epochs => {
+            vfs.sync_dir(path.parent().unwrap_or(path))
+        }
+        _ => write_plain_atomically(vfs, path, epochs),
+    }
 }
 
 /// Keeps the skipped appends that a segment lacks, because there may be no other copy.
-fn set_aside(
-    vfs: &dyn Vfs,
-    segment: &Path,
-    appends: &[Append<'_>],
-    at_ms: i64,
-) -> Result<(), LogError> {
-    let opened = vfs.open_read_only(segment).and_then(|file| Ok((file.len()?, file)));
-    let (len, file) = opened.map_err(|error| LogError::io("open", segment, error))?;
-    let missing =
-        appends.iter().filter(|it| it.position.saturating_add(it.bytes.len() as u64) > len);
-    let tail: Bytes = missing.flat_map(|it| it.bytes).copied().collect();
-    let Ok(BatchHeader { base_offset: base, .. }) = BatchHeader::parse(&tail) else {
-        return Ok(());
+fn set_aside(vfs: &dyn Vfs, contents: &Contents, at_ms: i64) -> Result<(), LogError> {
+    let keep = |segment: &Opened<'_>,
+                copy: &mut Option<Arc<dyn VfsFile>>,
+                append: Append<'_>,
+                is_skipped: bool| {
+        if !is_skipped || append.end() <= segment.file.len()? {
+            return Ok(());
+        }
+        if let (None, Ok(first)) = (&copy, BatchHeader::parse(append.bytes)) {
+            let dir = salvage::tail_dir(segment.path.parent().unwrap_or(segment.path), at_ms);
+            create_dir_durably(vfs, &dir)?;
+            *copy = Some(vfs.create(&log_path(&dir, first.base_offset))?);
+            vfs.sync_dir(&dir)?;
+            tracing::warn!(path = %dir.display(), "set aside the tail of a log");
+        }
+        copy.iter().try_for_each(|copy| copy.write_all_at(copy.len()?, &[append.bytes]))
     };
-    let to = log_path(&salvage::tail_dir(segment.parent().unwrap_or(segment), at_ms), base);
-    let bytes = 0..tail.len() as u64;
-    salvage::copy(vfs, &SegmentFile::with_tail(file, 0, tail), bytes, &to)
+    for (path, (_, copy)) in contents.fold(|path| vfs.open_read_only(path), keep)? {
+        copy.map_or(Ok(()), |it| it.sync_data())
+            .map_err(|error| LogError::io("set aside", &path, error))?;
+    }
+    Ok(())
 }
 
 /// Any log that has had records may have lost some. Truncating the journal removes the evidence.
-fn mark_all_suspect(vfs: &dyn Vfs, logs: &Path) -> Result<(), LogError> {
+fn mark_all_suspect(vfs: &dyn Vfs, logs: &Path, reason: &str) -> Result<(), LogError> {
     let list = |dir: &Path| match vfs.list(dir) {
         Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(Vec::new()),
         names => names.map_err(|error| LogError::io("list", dir, error)),
     };
     for log in list(logs)?.into_iter().map(|name| logs.join(name)) {
         if list(&log)?.iter().any(|name| name == EPOCHS_FILE) {
-            evidence::write_tail_marker(vfs, &log, "the journal was corrupt")?;
+            evidence::write_tail_marker(vfs, &log, &format!("the journal was damaged: {reason}"))?;
         }
     }
     Ok(())
@@ -88,32 +125,27 @@ fn mark_all_suspect(vfs: &dyn Vfs, logs: &Path) -> Result<(), LogError> {
 pub(crate) struct Unapplied {
     /// The segments that lack bytes of the journal, each with the position of the first such append.
     pub(crate) segments: Vec<(PathBuf, u64)>,
-    /// The file whose frames follow a corrupt one.
-    pub(crate) corrupt: Option<PathBuf>,
+    pub(crate) damage: Option<JournalDamage>,
 }
 
 pub(crate) fn unapplied(vfs: &dyn Vfs, dir: &Path) -> Result<Unapplied, LogError> {
-    let (files, mut found) = (read_files(vfs, dir)?, Vec::new());
-    let Contents { segments, corrupt, .. } = contents(vfs, dir, &files)?;
-    for (path, appends) in segments {
-        let first_missing = || -> io::Result<Option<u64>> {
-            let file = vfs.open_read_only(&path)?;
-            for Append { position, bytes, .. } in appends {
+    let contents = Contents::read(vfs, dir, None)?;
+    let missing = contents.fold(
+        |path| vfs.open_read_only(path),
+        |segment, first: &mut Option<u64>, append, is_skipped| {
+            if first.is_none() && !is_skipped {
                 let mut stored = Vec::new();
-                file.read_at(position, bytes.len(), &mut stored)?;
-                if stored != bytes {
-                    return Ok(Some(position));
-                }
+                segment.file.read_at(append.position, append.bytes.len(), &mut stored)?;
+                *first = (stored != append.bytes).then_some(append.position);
             }
-            Ok(None)
-        };
-        let position = first_missing().map_err(|error| LogError::io("read", &path, error))?;
-        found.extend(position.map(|position| (path, position)));
-    }
-    Ok(Unapplied { segments: found, corrupt: corrupt.map(Path::to_owned) })
+            Ok(())
+        },
+    )?;
+    let segments = missing.into_iter().filter_map(|(path, (_, first))| Some((path, first?)));
+    Ok(Unapplied { segments: segments.collect(), damage: contents.damage })
 }
 
-/// The ends of segments that are only in the journal.
+/// The ends of segments that are only in the journal, each with its position.
 #[derive(Default)]
 pub(crate) struct Tails {
     pub(crate) segments: BTreeMap<PathBuf, (u64, Bytes)>,
@@ -121,168 +153,28 @@ pub(crate) struct Tails {
 }
 
 pub(crate) fn tails(vfs: &dyn Vfs, dir: &Path) -> Result<Tails, LogError> {
-    let files = read_files(vfs, dir)?;
-    let Contents { segments, corrupt, .. } = contents(vfs, dir, &files)?;
-    let segments = segments
-        .into_iter()
-        .filter_map(|(path, appends)| missing_tail(vfs, &path, &appends).map(|tail| (path, tail)));
-    Ok(Tails { segments: segments.collect(), is_corrupt: corrupt.is_some() })
-}
-
-/// If a segment ends before its appends do: its length, and the bytes that follow.
-fn missing_tail(vfs: &dyn Vfs, path: &Path, appends: &[Append<'_>]) -> Option<(u64, Bytes)> {
+    let mut contents = Contents::read(vfs, dir, None)?;
     // The reader of the segment reports this error.
-    let len = vfs.open_read_only(path).and_then(|file| file.len()).ok()?;
-    let mut tail = Vec::new();
-    for Append { position, bytes, .. } in appends {
-        let Some(known) = (len + tail.len() as u64).checked_sub(*position) else { break };
-        tail.extend_from_slice(bytes.get(known as usize..).unwrap_or_default());
-    }
-    // A segment that ends within a batch is torn, and is reported as such.
-    check_batch(&tail).is_ok().then(|| (len, tail.into()))
-}
-
-/// The contents of the journal's files, the older one first.
-fn read_files(vfs: &dyn Vfs, dir: &Path) -> Result<Vec<(PathBuf, Vec<u8>)>, LogError> {
-    let mut files = Vec::new();
-    for path in FILE_NAMES.map(|name| dir.join(name)) {
-        let mut bytes = Vec::new();
-        let file = vfs.open_read_only(&path);
-        match file.and_then(|file| file.read_at(0, file.len()? as usize, &mut bytes)) {
-            Ok(_) => files.push((path, bytes)),
-            Err(error) if error.kind() == NotFound => {}
-            Err(error) => return Err(LogError::io("read", &path, error)),
-        }
-    }
-    files.iter_mut().for_each(|(path, bytes)| correct_frames(path, bytes));
-    files.sort_by_cached_key(|(_, bytes)| first_frame(bytes).map(|(_, frame)| frame.sequence));
-    Ok(files)
-}
-
-fn correct_frames(path: &Path, bytes: &mut [u8]) {
-    let (mut position, mut expected) = (0, None);
-    loop {
-        let is_next = |sequence| expected.is_none_or(|it| it == sequence);
-        if let Some(frame) = Frame::parse(&bytes[position..], is_next) {
-            (position, expected) = (position + frame.len(), Some(frame.sequence.wrapping_add(1)));
-        } else if Frame::correct(&mut bytes[position..], is_next) {
-            tracing::warn!(path = %path.display(), position, "corrected a flipped bit in the journal");
-        } else {
-            return;
-        }
-    }
-}
-
-fn first_frame(bytes: &[u8]) -> Option<(usize, Frame<'_>)> {
-    let intact = Frame::parse(bytes, |_| true).map(|frame| (0, frame));
-    intact.or_else(|| Frame::after_corrupt_first(bytes))
-}
-
-/// The frames of a file's current turn. Frames of earlier turns have lower sequences.
-fn frames(mut bytes: &[u8]) -> Vec<Frame<'_>> {
-    let mut frames = Vec::new();
-    let mut next = first_frame(bytes);
-    while let Some((skipped, frame)) = next {
-        bytes = &bytes[skipped + frame.len()..];
-        let last = frame.sequence;
-        let is_later = |sequence: u64| (1..MAX_SEQUENCE_GAP).contains(&sequence.wrapping_sub(last));
-        // Normally the next frame follows directly. Searching finds those after a corrupt one.
-        next = (0..bytes.len()).find_map(|at| Some((at, Frame::parse(&bytes[at..], is_later)?)));
-        frames.push(frame);
-    }
-    frames
-}
-
-struct Contents<'a> {
-    /// The appends to replay. Only the last segment of a log needs any: the others were synced when
-    /// they were finished, and may have been compacted since.
-    segments: Vec<(PathBuf, Vec<Append<'a>>)>,
-    /// The appends that a corrupt frame has probably cancelled.
-    skipped: Vec<(PathBuf, Vec<Append<'a>>)>,
-    corrupt: Option<&'a Path>,
-}
-
-fn contents<'a>(
-    vfs: &dyn Vfs,
-    dir: &Path,
-    files: &'a [(PathBuf, Vec<u8>)],
-) -> Result<Contents<'a>, LogError> {
-    let (mut logs, mut expected) = (BTreeMap::<&str, Vec<Append<'_>>>::new(), None);
-    let mut skipped = BTreeMap::<_, Vec<_>>::new();
-    let lacks_first = |bytes| first_frame(bytes).is_some_and(|(position, _)| position > 0);
-    let mut corrupt =
-        files.iter().find(|(_, bytes)| lacks_first(bytes)).map(|(path, _)| path.as_path());
-    let all = files.iter().flat_map(|(path, bytes)| std::iter::repeat(path).zip(frames(bytes)));
-    for (path, frame) in all {
-        if expected.is_some_and(|expected| expected != frame.sequence) {
-            // The missing frames may have cancelled any of the earlier records.
-            for (log, appends) in std::mem::take(&mut logs) {
-                skipped.entry(log).or_default().extend(appends);
+    contents.logs.retain(|_, log| vfs.open_read_only(&log.path).is_ok());
+    let tails = contents.fold(
+        |path| vfs.open_read_only(path),
+        |segment, tail: &mut Option<(u64, Vec<u8>)>, append, is_skipped| {
+            let (len, tail) = match tail {
+                Some(tail) => tail,
+                None => tail.insert((segment.file.len()?, Vec::new())),
+            };
+            if !is_skipped
+                && let Some(known) = (*len + tail.len() as u64).checked_sub(append.position)
+            {
+                tail.extend_from_slice(append.bytes.get(known as usize..).unwrap_or_default());
             }
-            corrupt = Some(path.as_path());
-        }
-        expected = Some(frame.sequence.wrapping_add(1));
-        for (log, append) in frame.records() {
-            match append {
-                Some(append) => logs.entry(log).or_default().push(append),
-                None => drop((logs.remove(log), skipped.remove(log))),
-            }
-        }
-    }
-    let mut skipped = by_last_segment(vfs, dir, skipped)?;
-    let mut segments = BTreeMap::from_iter(by_last_segment(vfs, dir, logs)?);
-    for (path, earlier) in &mut skipped {
-        let later = segments.entry(path.clone()).or_default();
-        if !was_truncated(vfs, path, earlier, later.first())
-            .map_err(|error| LogError::io("read", path, error))?
-        {
-            later.splice(..0, earlier.drain(..));
-        }
-    }
-    Ok(Contents { segments: Vec::from_iter(segments), skipped, corrupt })
-}
-
-/// Whether the segment or a later append shows that a log was truncated after these appends. Otherwise
-/// they overwrite nothing: at worst they restore a tail that the replica truncates again.
-fn was_truncated(
-    vfs: &dyn Vfs,
-    segment: &Path,
-    appends: &[Append<'_>],
-    later: Option<&Append<'_>>,
-) -> io::Result<bool> {
-    let (file, mut end) = (vfs.open_read_only(segment)?, 0);
-    for Append { position, bytes, .. } in appends {
-        let mut stored = Vec::new();
-        file.read_at(*position, bytes.len(), &mut stored)?;
-        if *position < end
-            || stored.iter().zip(*bytes).any(|(stored, byte)| ![0, *byte].contains(stored))
-        {
-            return Ok(true);
-        }
-        end = position.saturating_add(bytes.len() as u64);
-    }
-    Ok(later.is_some_and(|it| it.position < end))
-}
-
-fn by_last_segment<'a>(
-    vfs: &dyn Vfs,
-    dir: &Path,
-    logs: BTreeMap<&str, Vec<Append<'a>>>,
-) -> Result<Vec<(PathBuf, Vec<Append<'a>>)>, LogError> {
-    let mut segments = Vec::new();
-    for (name, mut appends) in logs {
-        if !Path::new(name).components().all(|part| matches!(part, Component::Normal(_))) {
-            continue;
-        }
-        let log = dir.join(name);
-        let last = match bases(vfs, &log, "log") {
-            Err(LogError::Io { source, .. }) if source.kind() == NotFound => None,
-            bases => bases?.pop(),
-        };
-        appends.retain(|append| Some(append.segment) == last);
-        if let Some(first) = appends.first() {
-            segments.push((log_path(&log, first.segment), appends));
-        }
-    }
-    Ok(segments)
+            Ok(())
+        },
+    )?;
+    let segments = tails.into_iter().filter_map(|(path, (_, tail))| {
+        // A segment that ends within a batch is torn, and is reported as such.
+        let (len, tail) = tail.filter(|(_, tail)| check_batch(tail).is_ok())?;
+        Some((path, (len, tail.into())))
+    });
+    Ok(Tails { segments: segments.collect(), is_corrupt: contents.damage.is_some() })
 }

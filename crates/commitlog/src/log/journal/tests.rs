@@ -14,8 +14,21 @@ const LARGE: u64 = 1 << 20;
 /// A mask of more than one bit.
 const UNCORRECTABLE: u8 = 0b110;
 
+fn try_open(vfs: &SimVfs, bytes: u64, volume: Option<&str>) -> Result<Arc<Journal>, LogError> {
+    let options = JournalOptions { bytes, volume: volume.map(PathBuf::from) };
+    Journal::open(&Shared::new(Arc::new(vfs.clone())), Path::new(DIR), options, NOW)
+}
+
 fn open(vfs: &SimVfs, bytes: u64) -> Arc<Journal> {
-    Journal::open(&Shared::new(Arc::new(vfs.clone())), Path::new(DIR), bytes, NOW).expect("replays")
+    try_open(vfs, bytes, None).expect("replays")
+}
+
+fn checkpoint(journal: &Arc<Journal>) -> Result<(), LogError> {
+    journal.start_checkpoint().map_or(Ok(()), |it| it.finish())
+}
+
+fn corrupt_file(vfs: &SimVfs) -> Option<PathBuf> {
+    unapplied(vfs, Path::new(DIR)).expect("reads").damage.map(|(path, _)| path)
 }
 
 fn log_dir(index: usize) -> PathBuf {
@@ -37,7 +50,7 @@ fn log(journal: &Arc<Journal>, index: usize) -> Arc<Log> {
 fn cache(log: &Log, value: &str) -> Result<bool, LogError> {
     let appended = log.try_append_as_leader(
         &mut vec![batch(&[value])],
-        LeaderEpoch(1),
+        log.last_epoch().unwrap_or(LeaderEpoch(1)),
         NOW,
         crate::AppendMode::Cached,
     )?;
@@ -48,7 +61,8 @@ fn append(log: &Log, value: &str) -> Result<(), LogError> {
     if cache(log, value)? {
         return Ok(());
     }
-    log.append_as_leader(vec![batch(&[value])], LeaderEpoch(1), NOW).map(drop)
+    log.append_as_leader(vec![batch(&[value])], log.last_epoch().unwrap_or(LeaderEpoch(1)), NOW)
+        .map(drop)
 }
 
 /// Appends and commits a record. Returns whether the journal took it.
@@ -83,7 +97,8 @@ fn one_sync_covers_many_logs() {
     assert_eq!(vfs.changes() - before, 2, "a write and a sync");
     assert!(commit.synced.iter().all(|synced| matches!(synced, Some(Ok(2)))));
     lose_tail(&vfs, 3);
-    let Unapplied { segments: missing, corrupt } = unapplied(&vfs, Path::new(DIR)).expect("reads");
+    let Unapplied { segments: missing, damage: corrupt } =
+        unapplied(&vfs, Path::new(DIR)).expect("reads");
     assert_eq!(corrupt, None);
     assert!(missing.contains(&(log_path(&log_dir(3), 0), 0)), "{missing:?}");
     let journal = open(&vfs, LARGE);
@@ -170,8 +185,8 @@ fn full_files_wait_for_a_checkpoint_and_do_not_grow() {
     for _ in 0..5 {
         assert!((1..20).contains(&(0..).take_while(|_| write(&journal, &log, "value")).count()));
         log.sync().expect("syncs");
-        assert!(journal.commit(&[]).needs_checkpoint);
-        journal.checkpoint().expect("checkpoints");
+        assert!(journal.commit(&[]).usage.needs_checkpoint);
+        checkpoint(&journal).expect("checkpoints");
     }
     for name in FILE_NAMES {
         let file = vfs.open(&Path::new(DIR).join(name)).expect("exists");
@@ -218,8 +233,8 @@ fn the_journal_keeps_what_a_failed_checkpoint_lost() {
     let failing = log(&journal, 0);
     assert!(write(&journal, &failing, "a") && write(&journal, &failing, "b"));
     vfs.fail(rule(Operation::Sync, ".log", Fault::Eio));
-    journal.checkpoint().expect_err("the segment's sync fails");
-    journal.checkpoint().expect_err("and is not retried");
+    checkpoint(&journal).expect_err("the segment's sync fails");
+    checkpoint(&journal).expect_err("and is not retried");
     vfs.crash(0);
     assert_eq!(contents(&log(&open(&vfs, 200), 0)), ["a", "b"]);
 }
@@ -235,7 +250,7 @@ fn a_corrupt_frame_does_not_bring_truncated_records_back() {
     assert!(write(&journal, &other, "later"));
     vfs.corrupt(&Path::new(DIR).join("journal-0"), forget_frame, UNCORRECTABLE).expect("exists");
     lose_tail(&vfs, 1);
-    let corrupt = unapplied(&vfs, Path::new(DIR)).expect("reads").corrupt;
+    let corrupt = corrupt_file(&vfs);
     assert_eq!(corrupt, Some(Path::new(DIR).join("journal-0")));
     let journal = open(&vfs, LARGE);
     assert_eq!(contents(&log(&journal, 0)), [""; 0]);
@@ -293,11 +308,7 @@ fn any_flipped_byte_of_the_first_frame_is_reported() {
         let path = Path::new(DIR).join("journal-0");
         vfs.corrupt(&path, position, UNCORRECTABLE).expect("exists");
         lose_tail(&vfs, 1);
-        assert_eq!(
-            unapplied(&vfs, Path::new(DIR)).expect("reads").corrupt,
-            Some(path),
-            "{position}"
-        );
+        assert_eq!(corrupt_file(&vfs), Some(path), "{position}");
         // A process that only replays the journal must leave the evidence.
         open(&vfs, LARGE);
         vfs.crash(0);
@@ -305,6 +316,131 @@ fn any_flipped_byte_of_the_first_frame_is_reported() {
         assert!(log(&journal, 0).is_suspect());
         assert_eq!(contents(&log(&journal, 1)), ["second"]);
     }
+}
+
+#[test]
+fn a_new_epoch_needs_only_a_sync_of_the_journal() -> Result<(), LogError> {
+    for seed in 0..60 {
+        let vfs = SimVfs::new();
+        let (journal, killed) = with_cached_record(&vfs);
+        vfs.fail(rule(Operation::SyncDir, "", Fault::Eio));
+        killed.start_epoch(LeaderEpoch(2))?;
+        assert!(write(&journal, &killed, "d"));
+        vfs.heal();
+        match seed % 3 {
+            0 => journal.shrink(0).and_then(|_| checkpoint(&journal))?,
+            1 => killed.truncate_to(3).map(|()| assert!(write(&journal, &killed, "d")))?,
+            _ => {}
+        }
+        vfs.crash(seed);
+        let reopened = log(&open(&vfs, LARGE), 0);
+        assert_eq!(
+            (reopened.recent_epochs(9), reopened.is_suspect()),
+            (killed.recent_epochs(9), false)
+        );
+    }
+    Ok(())
+}
+
+#[test]
+fn a_checkpoint_leaves_unsynced_appends_to_the_journal() -> Result<(), LogError> {
+    let (journal, log) = with_cached_record(&SimVfs::new());
+    assert!(journal.shrink(0)?.needs_checkpoint);
+    append(&log, "d")?;
+    checkpoint(&journal)?;
+    assert!(log.fits_journal());
+    assert_eq!(journal.shrink(0)?, JournalUsage::default());
+    Ok(())
+}
+
+#[test]
+fn it_grows_with_the_number_of_busy_logs() {
+    let journal = open(&SimVfs::new(), DEFAULT_JOURNAL_BYTES);
+    let mut state = journal.state.lock();
+    for (logs, mebibytes) in [(1, 32), (100, 32), (1_000, 250), (5_000, 256)] {
+        state.active.logs.extend((0..logs).map(|it| (it.to_string().into(), Dependent::default())));
+        assert_eq!(state.file_capacity() >> 20, mebibytes);
+    }
+}
+
+#[test]
+fn a_journal_larger_than_the_read_buffer_is_replayed() {
+    let (vfs, value) = (SimVfs::new(), "x".repeat(100_000));
+    let journal = open(&vfs, 8 * LARGE);
+    let killed = log(&journal, 0);
+    assert!((0..70).all(|_| write(&journal, &killed, &value)));
+    lose_tail(&vfs, 0);
+    assert_eq!(log(&open(&vfs, LARGE), 0).bounds().end, 70);
+}
+
+#[test]
+fn a_commit_larger_than_a_frame_is_replayed() {
+    let (vfs, value) = (SimVfs::new(), "x".repeat(120_000));
+    let journal = open(&vfs, 64 * LARGE);
+    let logs = Vec::from_iter((0..160).map(|index| log(&journal, index)));
+    logs.iter().for_each(|log| append(log, &value).expect("appends"));
+    assert_eq!(journal.commit(&logs).synced.into_iter().flatten().flatten().count(), 160);
+    lose_tail(&vfs, 159);
+    assert_eq!(log(&open(&vfs, LARGE), 159).bounds().end, 1);
+}
+
+/// A killed node whose last record is only on the volume, and the journal from before that record
+/// replaced another.
+fn with_volume(vfs: &SimVfs) -> (Arc<Journal>, Arc<Log>, Vec<u8>) {
+    crate::vfs::create_dir_durably(vfs, Path::new(DIR)).expect("creates");
+    let journal = try_open(vfs, LARGE, Some("/volume")).expect("opens");
+    let log = log(&journal, 0);
+    assert!(write(&journal, &log, "a") && write(&journal, &log, "old"));
+    let old = crate::checkpoint::read_plain(vfs, "/volume/journal-0".as_ref()).expect("reads");
+    log.truncate_to(1).expect("truncates");
+    assert!(
+        write(&journal, &log, "new") && write(&journal, &log, "last") && log.has_cached_writes()
+    );
+    (journal, log, old.expect("exists"))
+}
+
+#[test]
+fn a_missing_outdated_or_foreign_volume_is_damage() -> Result<(), Box<dyn std::error::Error>> {
+    for case in ["missing", "emptied", "outdated", "foreign", "unlinked", "corrupt link"] {
+        let (vfs, link) = (SimVfs::new(), Path::new(DIR).join(volume::LINK_FILE));
+        let (_journal, _killed, old) = with_volume(&vfs);
+        vfs.close_all();
+        let replace =
+            |bytes: &[u8]| vfs.create("/volume/journal-0".as_ref())?.write_all_at(0, &[bytes]);
+        match case {
+            "missing" => vfs.remove_dir_all("/volume".as_ref()),
+            "emptied" => replace(&[]),
+            "outdated" => replace(&old),
+            "foreign" => replace(&with_volume(&SimVfs::new()).2),
+            "unlinked" => vfs.remove_file(&link),
+            _ => vfs.corrupt(&link, 3, 1),
+        }?;
+        let reopened = log(&try_open(&vfs, LARGE, Some("/volume"))?, 0);
+        assert!(reopened.has_lost_tail(), "{case}");
+        assert_eq!(
+            contents(&reopened),
+            ["a", "new", "last"][..2 + usize::from(case.contains("link"))],
+            "{case}"
+        );
+    }
+    Ok(())
+}
+
+#[test]
+fn a_volume_may_move_after_a_kill_and_be_replaced_after_a_clean_stop()
+-> Result<(), Box<dyn std::error::Error>> {
+    for (is_clean, configured) in [(false, "/moved"), (true, "/volume")] {
+        let vfs = SimVfs::new();
+        let (journal, stopped, _) = with_volume(&vfs);
+        if is_clean {
+            stopped.close().and_then(|()| journal.empty())?;
+        }
+        vfs.close_all();
+        vfs.rename_dir("/volume".as_ref(), "/moved".as_ref())?;
+        let reopened = log(&try_open(&vfs, LARGE, Some(configured))?, 0);
+        assert!(!reopened.is_suspect() && contents(&reopened) == ["a", "new", "last"]);
+    }
+    Ok(())
 }
 
 /// What a log must contain after a crash: a prefix of `written`, of at least `durable` records.
@@ -346,6 +482,10 @@ impl Model {
                 return Some(());
             }
             5 => log.write_back().ok()?,
+            6 | 7 => {
+                log.start_epoch(LeaderEpoch(log.last_epoch().map_or(1, |it| it.0 + 1))).ok()?
+            }
+            8 => _ = crate::write_recovery_points(&[&log]),
             // Values of one length, so that a stale one would fit where it does not belong.
             _ => {
                 self.written.push(format!("{:08x}", rng.random::<u32>()));
@@ -370,12 +510,15 @@ fn commit(journal: &Journal, models: &mut [Model]) {
 
 #[test]
 fn committed_records_survive_and_removed_ones_stay_away() {
-    for seed in 0..400 {
+    for seed in 0..600 {
         let (vfs, mut rng) = (SimVfs::new(), StdRng::seed_from_u64(seed));
+        crate::vfs::create_dir_durably(&vfs, Path::new(DIR)).expect("creates");
         let bytes = [600, 3_000, LARGE][seed as usize % 3];
         let mut models: [Model; 3] = Default::default();
         for _ in 0..5 {
-            let journal = open(&vfs, bytes);
+            assert_eq!(corrupt_file(&vfs), None, "seed {seed}: a crash is no damage");
+            let volume = [None, None, Some("/a"), Some("/b")][rng.random_range(0..4)];
+            let journal = try_open(&vfs, bytes, volume).expect("replays");
             for (index, model) in models.iter_mut().enumerate().filter(|(_, m)| !m.is_abandoned) {
                 let log = try_log(&journal, index, small()).expect("opens");
                 let found = contents(&log);
@@ -399,8 +542,10 @@ fn committed_records_survive_and_removed_ones_stay_away() {
             }
             for _ in 0..rng.random_range(1..80) {
                 let index = rng.random_range(0..models.len());
-                match rng.random_range(0..10) {
-                    0 => drop(journal.checkpoint()),
+                match rng.random_range(0..12) {
+                    10 => drop(journal.shrink(500)),
+                    11 => drop(journal.update_link()),
+                    0 => drop(checkpoint(&journal)),
                     1..=3 => commit(&journal, &mut models),
                     _ => drop(models[index].act(&journal, index, &mut rng)),
                 }
@@ -408,8 +553,8 @@ fn committed_records_survive_and_removed_ones_stay_away() {
             vfs.heal();
             vfs.crash(rng.random());
             // A replay that is interrupted can be repeated.
-            vfs.power_fails_after(rng.random_range(0..12));
-            drop(Journal::open(&Shared::new(Arc::new(vfs.clone())), Path::new(DIR), bytes, NOW));
+            vfs.power_fails_after(rng.random_range(0..60));
+            drop(try_open(&vfs, bytes, volume));
             vfs.crash(rng.random());
         }
     }

@@ -22,6 +22,9 @@ const PAGE_ENTRIES: u64 = (CRC_AT / ENTRY_BYTES) as u64;
 /// The pages of one sequential read or write.
 const CHUNK_PAGES: u64 = 32;
 
+/// Live writes would wait behind one sync of a whole run.
+const CHUNKS_PER_SYNC: u64 = 16;
+
 /// A search bisects after so many guesses, because a key with many records skews the hashes.
 const INTERPOLATIONS: u32 = 5;
 
@@ -162,6 +165,9 @@ impl Run {
             if self.header.entries.is_multiple_of(PAGE_ENTRIES * CHUNK_PAGES) {
                 self.pages.write(page, &mut bytes)?;
                 page += CHUNK_PAGES;
+                if (page / CHUNK_PAGES).is_multiple_of(CHUNKS_PER_SYNC) {
+                    self.pages.sync()?;
+                }
             } else if self.header.entries.is_multiple_of(PAGE_ENTRIES) {
                 bytes.resize(bytes.len().next_multiple_of(PAGE_BYTES), 0);
             }

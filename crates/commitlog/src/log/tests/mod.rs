@@ -14,6 +14,7 @@ mod recovery;
 mod repair;
 mod retention;
 mod rolls;
+mod scale;
 mod times;
 
 use super::*;
@@ -48,17 +49,14 @@ pub(super) fn batch(values: &[&str]) -> ValidBatch {
 }
 
 fn open(vfs: &SimVfs, config: LogConfig, mode: OpenMode) -> (Log, Recovery) {
-    Log::open(&Shared::new(Arc::new(vfs.clone())), dir(), config, mode).expect("opens")
+    let shared = Shared::new(Arc::new(vfs.clone()));
+    shared.set_open_files(2);
+    Log::open(&shared, dir(), config, mode).expect("opens")
 }
 
 /// Small segments, and an index entry for nearly every batch.
 pub(super) fn small() -> LogConfig {
-    LogConfig {
-        segment_bytes: 400,
-        index_interval_bytes: 60,
-        recovery_point_bytes: 150,
-        ..LogConfig::default()
-    }
+    LogConfig { segment_bytes: 400, index_interval_bytes: 60, ..LogConfig::default() }
 }
 
 pub(super) fn values(log: &Log) -> Vec<(u64, String)> {

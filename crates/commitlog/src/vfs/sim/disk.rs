@@ -28,6 +28,9 @@ pub(super) struct Disk {
     /// Number of changing calls until the power fails, if it is going to.
     pub(super) power_left: Option<u64>,
     pub(super) changes: u64,
+    pub(super) bytes_read: u64,
+    /// Each open handle has a clone.
+    pub(super) descriptors: std::sync::Arc<()>,
 }
 
 #[derive(Default)]
@@ -269,6 +272,7 @@ impl Disk {
         match self.fault(operation, path) {
             None => Ok(()),
             Some(Fault::Eio) => Err(eio()),
+            Some(Fault::Emfile) => Err(io::Error::from_raw_os_error(libc::EMFILE)),
             Some(Fault::Enospc | Fault::ShortWrite(_)) => Err(enospc()),
         }
     }

@@ -14,6 +14,7 @@ pub(super) struct SimFile {
     pub(super) path: PathBuf,
     pub(super) boot: u64,
     pub(super) writable: bool,
+    pub(super) _descriptor: Arc<()>,
 }
 
 impl SimFile {
@@ -48,6 +49,7 @@ impl VfsFile for SimFile {
             let start = file.visible.len().min(usize::try_from(offset).unwrap_or(usize::MAX));
             let end = file.visible.len().min(start.saturating_add(len));
             into.extend_from_slice(&file.visible[start..end]);
+            disk.bytes_read += (end - start) as u64;
             Ok(end - start)
         })
     }
@@ -66,7 +68,7 @@ impl VfsFile for SimFile {
                     Err(enospc())
                 }
                 // A media error or a power loss happens within the write.
-                Some(Fault::Eio) => {
+                Some(Fault::Eio | Fault::Emfile) => {
                     data.truncate(data.len() / 2);
                     Err(eio())
                 }

@@ -52,6 +52,8 @@ pub enum Fault {
     Eio,
     /// No space left.
     Enospc,
+    /// The process has too many open files.
+    Emfile,
     /// No space left after this many bytes of the write.
     ShortWrite(usize),
 }
@@ -148,6 +150,18 @@ impl SimVfs {
         self.0.lock().changes
     }
 
+    /// Bytes that were read so far.
+    #[must_use]
+    pub fn bytes_read(&self) -> u64 {
+        self.0.lock().bytes_read
+    }
+
+    /// The number of open handles.
+    #[must_use]
+    pub fn open_files(&self) -> usize {
+        Arc::strong_count(&self.0.lock().descriptors) - 1
+    }
+
     /// Loses power and restarts: unsynced data and names survive wholly, partly, torn, out of
     /// order or not at all, as `seed` decides. Earlier handles fail for ever.
     pub fn crash(&self, seed: u64) {
@@ -175,7 +189,14 @@ impl SimVfs {
 impl SimVfs {
     fn handle(&self, disk: &Disk, inode: Inode, path: &Path, writable: bool) -> Arc<dyn VfsFile> {
         let (path, boot) = (path.to_owned(), disk.boot);
-        Arc::new(SimFile { disk: Arc::clone(&self.0), inode, path, boot, writable })
+        Arc::new(SimFile {
+            disk: Arc::clone(&self.0),
+            inode,
+            path,
+            boot,
+            writable,
+            _descriptor: Arc::clone(&disk.descriptors),
+        })
     }
 
     fn open_as(&self, path: &Path, writable: bool) -> io::Result<Arc<dyn VfsFile>> {

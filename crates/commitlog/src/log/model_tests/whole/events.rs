@@ -102,7 +102,7 @@ prop_compose! {
         segment_bytes in 150..900u64,
         index_interval_bytes in 0..300u32,
         max_index_entries in prop_oneof![1..4u32, Just(1000)],
-        recovery_point_bytes in 1..600u64,
+        point_format in 1..600u64,
         append_time in prop::bool::weighted(0.3),
         delete in any::<bool>(),
         compact in prop::bool::weighted(0.7),
@@ -113,7 +113,7 @@ prop_compose! {
             segment_bytes,
             index_interval_bytes,
             max_index_entries,
-            recovery_point_bytes,
+            extends_recovery_points: point_format > 100,
             timestamp_type: if append_time {
                 TimestampType::LogAppendTime
             } else {

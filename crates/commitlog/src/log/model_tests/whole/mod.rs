@@ -50,6 +50,7 @@ impl Run {
     fn open(&mut self, mode: OpenMode) -> Recovery {
         self.log = None;
         let shared = Shared::with_hot_tail(Arc::new(self.vfs.clone()), 700);
+        shared.set_open_files(1);
         let (log, recovery) =
             Log::open(&shared, Path::new("/log"), self.config, mode).expect("a healthy disk opens");
         self.log = Some(log);
@@ -168,8 +169,8 @@ impl Run {
             Op::Sync => {
                 after.synced = end;
                 let synced = self.log().sync().map(drop);
-                self.log().write_recovery_point();
-                synced
+                crate::write_recovery_points(&[self.log()]);
+                synced.and_then(|()| self.log().sync().map(drop))
             }
             Op::Truncate(at) => {
                 let places = after.places(high_watermark.max(start), end);

@@ -97,7 +97,7 @@ fn readers_of_old_segments_do_not_write() {
         drop(log);
         let (log, _) = open(&vfs, config(), OpenMode::Clean);
         let bounds = log.bounds();
-        let slots = log.state.read().slots.clone();
+        let slots = open_slots(&log);
         let aborted = || log.find_aborted(&slots, 0, 0, bounds.end).expect("reads");
         let known: Vec<_> = (0..8).map(|round| 4 * round + 3).collect();
         let markers = || aborted().iter().map(|it| it.last_offset).collect::<Vec<_>>();

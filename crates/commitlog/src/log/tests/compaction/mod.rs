@@ -101,3 +101,11 @@ fn assert_sound(vfs: &SimVfs) {
     seen.problems.retain(|problem| problem.path.extension().is_none_or(|it| it != "tmp"));
     assert_eq!(seen.problems, []);
 }
+
+/// The segments, as a reader has them whose files stay open.
+fn open_slots(log: &Log) -> Arc<Vec<Slot>> {
+    log.shared.set_open_files(usize::MAX);
+    let slots = log.state.read().slots.clone();
+    slots.iter().for_each(|slot| _ = slot.segment.file_len().expect("opens"));
+    slots
+}

@@ -198,7 +198,7 @@ fn what_follows_a_truncation_is_dirty() {
 #[test]
 fn readers_keep_what_they_began_with() {
     let (_, log) = worn();
-    let slots = log.state.read().slots.clone();
+    let slots = open_slots(&log);
     let before: Vec<Bytes> = slots.iter().map(whole).collect();
     clean(&log);
     for (slot, before) in slots.iter().zip(before) {

@@ -194,3 +194,17 @@ fn a_closed_log_is_whole_before_it_is_dropped() {
     assert_eq!(recovery, Recovery::default());
     assert_known(&log, &places);
 }
+
+#[test]
+fn segments_from_before_the_first_transaction_are_not_scanned_for_aborts() -> Result<(), LogError> {
+    let vfs = SimVfs::new();
+    let (log, _) = open(&vfs, LogConfig::default(), OpenMode::Recover);
+    fill(&log, 5_000, 1);
+    log.finish_segment()?;
+    put(&log, TRANSACTIONAL.batch(0, 1));
+    put(&log, TRANSACTIONAL.marker(TxnOutcome::Abort, 0));
+    let (log, before) = (reopen_clean(&vfs, log).0, vfs.bytes_read());
+    assert_eq!(log.aborted_transactions(0, 5_002)?.len(), 1);
+    assert!(vfs.bytes_read() - before < log.size_bytes() / 10);
+    Ok(())
+}

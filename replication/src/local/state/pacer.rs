@@ -1,0 +1,93 @@
+//! Times the work of a data directory, and pauses it as [`crate::pacing`] decides.
+
+use crate::flow::Micros;
+use crate::local::state::clock::Clock;
+use crate::pacing::{DiskLoad, Priority};
+use ottla_host::{WorkLost, blocking};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Lets background work give way to the live writes of one data directory. Clones share their state.
+#[derive(Clone)]
+pub struct Pacer {
+    clock: Clock,
+    load: Arc<Mutex<DiskLoad>>,
+}
+
+/// How busy a data directory is. Totals start with the process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct DiskActivity {
+    /// Whether the disk limits the rate of writes.
+    pub is_saturated: bool,
+    /// The time in which a live write waited for the disk.
+    pub busy: Duration,
+    /// The time for which background work has paused.
+    pub paused: Duration,
+    /// The size of the journal's files.
+    pub journal_bytes: u64,
+    /// Completed checkpoints of the journal.
+    pub checkpoints: u64,
+    /// Syncs of segments because the journal was full.
+    pub bypasses: u64,
+}
+
+/// Call this on the blocking thread, so that a busy runtime is not mistaken for a slow disk.
+pub(crate) fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
+    let started = Instant::now();
+    (work(), started.elapsed())
+}
+
+impl Pacer {
+    pub(crate) fn new(clock: Clock) -> Self {
+        Self { clock, load: Arc::default() }
+    }
+
+    pub(crate) fn on_write(&self, took: Duration, is_shared: bool) {
+        self.load.lock().on_write(took.as_micros() as Micros, is_shared, self.clock.micros());
+    }
+
+    pub(crate) fn is_contended(&self) -> bool {
+        self.load.lock().is_contended(self.clock.micros())
+    }
+
+    pub(crate) fn pause_after(&self, priority: Priority, took: Duration) -> Duration {
+        Duration::from_micros(self.load.lock().on_step(
+            priority,
+            took.as_micros() as Micros,
+            self.clock.micros(),
+        ))
+    }
+
+    /// Runs a step on a blocking thread, and pauses afterwards.
+    pub(crate) async fn run<T: Send + 'static>(
+        &self,
+        priority: Priority,
+        step: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, WorkLost> {
+        let (result, took) = blocking(|| timed(step)).await?;
+        let pause = self.pause_after(priority, took);
+        if !pause.is_zero() {
+            tokio::time::sleep(pause).await;
+        }
+        Ok(result)
+    }
+
+    /// Runs a step of maintenance on this thread, and blocks for the pause.
+    pub fn run_blocking<T>(&self, step: impl FnOnce() -> T) -> T {
+        let (result, took) = timed(step);
+        std::thread::sleep(self.pause_after(Priority::Maintenance, took));
+        result
+    }
+
+    pub(crate) fn activity(&self) -> DiskActivity {
+        let mut load = self.load.lock();
+        DiskActivity {
+            is_saturated: load.is_saturated(self.clock.micros()),
+            busy: Duration::from_micros(load.busy),
+            paused: Duration::from_micros(load.paused),
+            ..DiskActivity::default()
+        }
+    }
+}
