@@ -138,6 +138,17 @@ def test_options() -> None:
     render("{replicas: 1, voters: 1, kafka: true, options: {kafka_advertise: 'a:9092'}}")
 
 
+def test_journal_volume():
+    assert "journal" not in template("replicas: 3").stdout
+    objects = render("storage: {journal: {size: 1Gi, className: fast}}")
+    spec = objects["StatefulSet", "ottla"]["spec"]
+    data, journal = spec["volumeClaimTemplates"]
+    assert "storageClassName" not in data["spec"] and journal["spec"]["storageClassName"] == "fast"
+    assert journal["spec"]["resources"] == {"requests": {"storage": "1Gi"}}
+    mount = {"name": "journal", "mountPath": variables(objects)["OTTLA_JOURNAL_DIR"]}
+    assert mount in spec["template"]["spec"]["containers"][0]["volumeMounts"]
+
+
 def test_ids_can_be_left_to_the_platform():
     text = template("omitIds: true").stdout
     assert "runAsNonRoot: true" in text and "65532" not in text

@@ -129,6 +129,11 @@ storage:
   size: 100Gi
   # "" selects the default StorageClass. Prefer local disks: Ottla replicates the data itself.
   className: ""
+  # A second volume for each pod's journal, such as 1Gi. It nearly doubles the write rate if a volume's
+  # bandwidth is the limit. See docs/kubernetes.md#add-journal-volumes.
+  journal:
+    size: ""
+    className: ""
 
 # No CPU limit: throttling can make a healthy node lose leadership. Memory use depends on hot_tail_bytes,
 # max_in_flight_produce_bytes and log_cleaner_key_map_bytes (64 to 128 MiB each by default), and on the

@@ -44,6 +44,9 @@
     {{- $specs = append $specs .spec.template.spec -}}
     {{- $_ := set $live "replicas" .spec.replicas -}}
     {{- $_ = set $live "claim" (first .spec.volumeClaimTemplates).spec -}}
+    {{- range rest .spec.volumeClaimTemplates -}}
+      {{- $_ = set $live "journalClaim" .spec -}}
+    {{- end -}}
     {{- $_ = set $live "revision" (dig "annotations" "ottla/revision" "" .spec.template.metadata) -}}
     {{- $isUpdated := and (eq (int .status.observedGeneration) (int .metadata.generation)) (ge (int .status.updatedReplicas) (int .status.replicas)) -}}
     {{- if and (not $isUpdated) (eq .spec.updateStrategy.type "RollingUpdate") -}}

@@ -1,12 +1,24 @@
 {{- /* What the pods of nodes and hooks share. All configuration is in the pod itself, so that a
 container restarts with that of its own revision. */ -}}
 
+{{- /* The size and class of each of a node's persistent volumes, as a JSON object. */ -}}
+{{- define "ottla.claims" -}}
+{{- $claims := dict "data" .Values.storage -}}
+{{- if (.Values.storage.journal).size -}}
+  {{- $_ := set $claims "journal" .Values.storage.journal -}}
+{{- end -}}
+{{- toJson $claims -}}
+{{- end -}}
+
 {{- /* The options that are the same on every node, as a JSON object of strings. */ -}}
 {{- define "ottla.commonOptions" -}}
 {{- $host := .Values.listenHost -}}
 {{- $all := dict "cluster_id" .Values.clusterId "log_format" "json" "listen" (print $host ":7401") "http_listen" (print $host ":7501") -}}
 {{- if .Values.kafka -}}
   {{- $_ := set $all "kafka_listen" (print $host ":9092") -}}
+{{- end -}}
+{{- if (.Values.storage.journal).size -}}
+  {{- $_ := set $all "journal_dir" "/var/lib/ottla-journal" -}}
 {{- end -}}
 {{- with .Values.security -}}
   {{- if .certificates -}}
@@ -87,6 +99,9 @@ securityContext:
   {{- mergeOverwrite $context (.Values.securityContext | default dict) | toYaml | nindent 2 }}
 volumeMounts:
   - {name: data, mountPath: /var/lib/ottla}
+  {{- if (.Values.storage.journal).size }}
+  - {name: journal, mountPath: /var/lib/ottla-journal}
+  {{- end }}
   {{- if .Values.security.certificates }}
   - {name: certificates, mountPath: /etc/ottla/certs, readOnly: true}
   {{- end }}
@@ -107,7 +122,7 @@ volumeMounts:
 {{- end -}}
 {{- end -}}
 
-{{- /* All volumes but `data`. */ -}}
+{{- /* All volumes but the claims. */ -}}
 {{- define "ottla.volumes" -}}
 {{- with .Values.security.certificates }}
 - name: certificates

@@ -34,7 +34,9 @@ spec:
   serviceAccountName: {{ quote $account }}
   {{- end }}
   volumes:
-    - {name: data, emptyDir: {}}
+    {{- range $name, $_ := include "ottla.claims" . | fromJson }}
+    - {name: {{ $name }}, emptyDir: {}}
+    {{- end }}
     {{- include "ottla.volumes" . | trim | nindent 4 }}
   containers:
     - name: check
@@ -90,6 +92,12 @@ spec:
       {{- $class := .storageClassName | default "" -}}
       {{- if or (ne (include "ottla.bytes" $size) (include "ottla.bytes" $.Values.storage.size)) (ne $class $.Values.storage.className) -}}
         {{- fail (printf "the StatefulSet has storage.size %s and storage.className %q, which Kubernetes cannot change: follow docs/kubernetes.md#enlarge-the-volumes" $size $class) -}}
+      {{- end -}}
+      {{- $journal := (include "ottla.claims" $ | fromJson).journal | default dict -}}
+      {{- $size = dig "journalClaim" "resources" "requests" "storage" "0" $live -}}
+      {{- $class = dig "journalClaim" "storageClassName" "" $live -}}
+      {{- if or (ne (include "ottla.bytes" $size) (include "ottla.bytes" ($journal.size | default "0"))) (ne $class ($journal.className | default "")) -}}
+        {{- fail "Kubernetes cannot change storage.journal in a StatefulSet: follow docs/kubernetes.md#add-journal-volumes" -}}
       {{- end -}}
     {{- end -}}
     {{- /* A failed hook uses up its revision. */ -}}

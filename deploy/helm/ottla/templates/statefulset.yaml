@@ -31,14 +31,16 @@ spec:
         {{- set (include "ottla.podAnnotations" . | fromYaml) "ottla/revision" (include "ottla.revision" .) | toYaml | nindent 8 }}
     {{- include "ottla.nodeSpec" . | nindent 4 }}
   volumeClaimTemplates:
+    {{- range $name, $claim := include "ottla.claims" . | fromJson }}
     - metadata:
-        name: data
+        name: {{ $name }}
         labels:
-          {{- include "ottla.selector" . | nindent 10 }}
+          {{- include "ottla.selector" $ | nindent 10 }}
       spec:
         accessModes: [ReadWriteOnce]
-        {{- with .Values.storage.className }}
+        {{- with $claim.className }}
         storageClassName: {{ . }}
         {{- end }}
         resources:
-          requests: {storage: {{ .Values.storage.size }}}
+          requests: {storage: {{ $claim.size }}}
+    {{- end }}
