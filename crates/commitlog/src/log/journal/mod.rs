@@ -87,6 +87,8 @@ struct State {
     /// Empty, or waiting for its checkpoint.
     previous: JournalFile,
     max_file_bytes: u64,
+    /// A full disk has prevented the link to the volume, so logs sync their own segments.
+    is_detached: bool,
     /// Of the next frame.
     sequence: u64,
     /// The log that the last frame forgot. The next frame repeats that, in case this one is damaged.
@@ -133,6 +135,7 @@ impl Journal {
             active,
             previous,
             max_file_bytes: bytes / 2,
+            is_detached: false,
             sequence,
             forgotten: None,
             failure: None,
@@ -152,11 +155,21 @@ impl Journal {
 
     /// Makes the data directory depend on the volume, before any commit does. The journal is empty.
     fn attach(&self, linked: &mut Range<u64>, state: &mut State) -> Result<(), LogError> {
+        let attached = self.try_attach(linked, state);
+        state.is_detached = attached.is_err();
+        match attached {
+            Err(LogError::DiskFull { .. }) => Ok(()),
+            attached => attached,
+        }
+    }
+
+    fn try_attach(&self, linked: &mut Range<u64>, state: &mut State) -> Result<(), LogError> {
         let (Some(volume), vfs, first) = (&self.volume, self.shared.vfs(), state.sequence) else {
             return Ok(());
         };
         crate::vfs::create_dir_durably(vfs, volume)
             .map_err(|error| LogError::io("create", volume, error))?;
+        state.active.truncate()?;
         // Frames of a run that the data directory has no link to must not join those of this one.
         for path in FILE_NAMES.map(|name| volume.join(name)) {
             file::truncate(
@@ -190,7 +203,8 @@ impl Journal {
     pub fn update_link(&self) -> Result<(), LogError> {
         let mut linked = self.linked.lock();
         if linked.is_empty() {
-            return Ok(());
+            let mut state = self.state.lock();
+            return if state.is_detached { self.attach(&mut linked, &mut state) } else { Ok(()) };
         }
         let needed = linked.start..self.state.lock().sequence;
         self.link(&mut linked, needed)
@@ -350,7 +364,10 @@ impl Journal {
         let logs = || state.previous.logs.values().chain(state.active.logs.values());
         logs().for_each(Dependent::start_writeback);
         logs().try_for_each(|log| log.sync(self.shared.vfs()))?;
-        self.link(linked, state.sequence..state.sequence)?;
+        if let Some(volume) = &self.volume {
+            volume::release_link(self.shared.vfs(), &self.dir, volume, state.sequence)?;
+            *linked = 0..0;
+        }
         // The older file first: alone, it would lack the records that cancel some of its own.
         let truncated = state.previous.truncate().and_then(|()| state.active.truncate());
         state.note_failure(truncated)
@@ -425,6 +442,9 @@ impl State {
 
     /// Switches files if the active one is full. Returns false if both are.
     fn make_space(&mut self) -> bool {
+        if self.is_detached {
+            return false;
+        }
         if self.active.len() >= self.file_capacity() && self.previous.len() == 0 {
             std::mem::swap(&mut self.active, &mut self.previous);
         }

@@ -58,7 +58,7 @@ pub(super) fn replay(
     }
     let link = Link::read(vfs, dir)?;
     if let (Link::To(path, _), Some(replayed)) = (&link, &contents.sequences) {
-        volume::write_link(vfs, dir, path, &(replayed.end..replayed.end))?;
+        volume::release_link(vfs, dir, path, replayed.end)?;
     }
     // The older file first: alone, it would lack the records that cancel some of its own.
     for path in contents.files.iter().map(|(file, _)| &file.path) {

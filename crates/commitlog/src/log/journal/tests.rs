@@ -443,6 +443,24 @@ fn a_volume_may_move_after_a_kill_and_be_replaced_after_a_clean_stop()
     Ok(())
 }
 
+#[test]
+fn a_truncation_on_full_disks_detaches_the_volume_until_there_is_space() -> Result<(), LogError> {
+    let vfs = SimVfs::new();
+    let (journal, killed, _) = with_volume(&vfs);
+    vfs.fill();
+    killed.truncate_to(1)?;
+    journal.update_link()?;
+    vfs.heal();
+    assert!(!write(&journal, &killed, "b"));
+    killed.sync()?;
+    journal.update_link()?;
+    assert!(write(&journal, &killed, "c"));
+    lose_tail(&vfs, 0);
+    let reopened = log(&try_open(&vfs, LARGE, Some("/volume"))?, 0);
+    assert!(!reopened.is_suspect() && contents(&reopened) == ["a", "b", "c"]);
+    Ok(())
+}
+
 /// What a log must contain after a crash: a prefix of `written`, of at least `durable` records.
 #[derive(Default)]
 struct Model {

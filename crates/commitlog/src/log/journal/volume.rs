@@ -66,6 +66,20 @@ pub(super) fn write_link(
         .map_err(|error| LogError::io("write", &path, error))
 }
 
+/// Records that no frame before `end` is needed. On a full disk it removes the link instead, so a crash
+/// before the journal is truncated makes the logs suspect.
+pub(super) fn release_link(
+    vfs: &dyn Vfs,
+    dir: &Path,
+    volume: &Path,
+    end: u64,
+) -> Result<(), LogError> {
+    match write_link(vfs, dir, volume, &(end..end)) {
+        Err(LogError::DiskFull { .. }) => remove_link(vfs, dir),
+        written => written,
+    }
+}
+
 pub(super) fn remove_link(vfs: &dyn Vfs, dir: &Path) -> Result<(), LogError> {
     let path = dir.join(LINK_FILE);
     match vfs.remove_file(&path).and_then(|()| vfs.sync_dir(dir)) {
