@@ -107,8 +107,14 @@ fn scan_past_holes(
         let stop = scan(opening, slot, seen, from, &has_wrong_epoch)?;
         let Some(reason) = &stop.bad else { return Ok(stop) };
         // A lost frame of the journal leaves zeros, as a torn write does.
-        let may_be_torn = stop.next >= expected.synced
-            && vfs.open_read_only(&dir.join(evidence::TAIL_LOST_FILE)).is_err();
+        let marker = dir.join(evidence::TAIL_LOST_FILE);
+        let may_be_torn = match vfs.open_read_only(&marker) {
+            Ok(_) => false,
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                stop.next >= expected.synced
+            }
+            Err(error) => return Err(LogError::io("open", &marker, error)),
+        };
         if may_be_torn && has_torn_tail(slot, &stop)? {
             return Ok(stop);
         }

@@ -270,7 +270,12 @@ fn cached_records_around_a_corrupt_frame_survive() -> Result<(), Box<dyn std::er
     torn.write_all_at(torn.len()?, &[&cached[..10]])?;
     assert!(tails(&vfs, Path::new(DIR))?.is_corrupt);
 
-    let reopened = log(&open(&vfs, LARGE), 0);
+    // Without the evidence of the lost frame, its zeros would look like a torn tail.
+    let journal = open(&vfs, LARGE);
+    vfs.fail(rule(Operation::Open, crate::log::TAIL_LOST_FILE, Fault::Emfile));
+    assert!(try_log(&journal, 0, killed.config()).is_err_and(|it| it.is_transient()));
+
+    let reopened = log(&journal, 0);
     assert_eq!(reopened.read(2, 3, 1)?, cached);
     assert_eq!(reopened.salvage(3, 1)?, crate::Salvaged::HoleUntil(4));
     assert_eq!(reopened.salvage(4, 1)?, crate::Salvaged::Batches(later));
