@@ -134,11 +134,11 @@ impl<'a> Lookup<'a> {
                 .run(&index.context.inline_io, move || {
                     log.find_key(&key, offsets, direction, limit)
                 })
-                .await;
+                .await
+                .map_err(|lost| index.unavailable(lost))?
+                .map_err(|error| index.unavailable(error))?;
             // Damage may have set the index back.
-            if let Some(found) =
-                found.map_err(|lost| index.unavailable(lost))?.filter(|it| it.indexed_to >= goal)
-            {
+            if let Some(found) = found.filter(|it| it.indexed_to >= goal) {
                 return Ok(found);
             }
         }

@@ -118,7 +118,8 @@ impl Log {
         let mut runs = Vec::new();
         for name in self.key_index_files()? {
             match Run::open(self.vfs(), &self.dir, &name) {
-                Ok(run) => runs.push(run),
+                Ok(run) => runs.push(run.unpinned(&self.shared)),
+                Err(error) if error.is_transient() => return Err(error),
                 Err(error) => {
                     tracing::info!(%error, "removing an unusable file of a key index");
                     let _ = self.vfs().remove_file(&self.dir.join(name));
@@ -195,7 +196,7 @@ impl Log {
         // Lookups share this lock, and nobody waits to write while the caller holds `updating`.
         let run = match self.keys.index.read().as_deref() {
             Some(Index { tail, unflushed, .. }) if tail.from < tail.end => Run::create(
-                self.vfs(),
+                &self.shared,
                 &self.dir,
                 *tail,
                 tail.from,

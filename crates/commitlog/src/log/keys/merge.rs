@@ -104,7 +104,7 @@ impl Log {
         });
         let pruned_to = if prunes { compacted_to } else { first.pruned_to };
         let output = Arc::new(Run::create(
-            self.vfs(),
+            &self.shared,
             &self.dir,
             Coverage { from, ..last },
             pruned_to,
@@ -133,8 +133,9 @@ impl Log {
                 && let Some(chunk) = chunks.next()
             {
                 self.state.read().check_online()?;
-                *buffer =
-                    chunk.inspect_err(|error| self.discard_run(&runs[index], error))?.into_iter();
+                *buffer = chunk
+                    .inspect_err(|error| self.discard_if_damaged(&runs[index], error))?
+                    .into_iter();
             }
             Ok::<_, LogError>(buffer.next().map(|entry| Reverse((entry, index))))
         };

@@ -119,24 +119,27 @@ impl Log {
 
     /// Finds up to `limit` records of a key within `offsets`. They may have been deleted. Returns
     /// `None` if the index must advance first.
-    #[must_use]
+    ///
+    /// # Errors
+    /// `Io` if the process is out of descriptors.
     pub fn find_key(
         &self,
         key: &[u8],
         mut offsets: Range<Offset>,
         direction: Direction,
         limit: usize,
-    ) -> Option<KeyOffsets> {
+    ) -> Result<Option<KeyOffsets>, LogError> {
         let compacted = offsets.start..self.cleaned_to();
         let is_latest = (direction, limit, offsets.end) == (Direction::NewestFirst, 1, Offset::MAX);
-        if !is_latest
-            && !compacted.is_empty()
-            && let [survivor] = self.search(key, compacted, Direction::NewestFirst, 1)?.offsets[..]
-        {
-            offsets.start = survivor;
+        if !is_latest && !compacted.is_empty() {
+            let Some(survivor) = self.search(key, compacted, Direction::NewestFirst, 1)? else {
+                return Ok(None);
+            };
+            offsets.start = survivor.offsets.first().copied().unwrap_or(offsets.start);
         }
         // A merge may have dropped an entry whose successor is not indexed yet.
-        self.search(key, offsets, direction, limit).filter(|it| it.indexed_to >= self.cleaned_to())
+        let found = self.search(key, offsets, direction, limit)?;
+        Ok(found.filter(|it| it.indexed_to >= self.cleaned_to()))
     }
 
     fn search(
@@ -145,8 +148,10 @@ impl Log {
         offsets: Range<Offset>,
         direction: Direction,
         limit: usize,
-    ) -> Option<KeyOffsets> {
-        let index = self.key_index().filter(|it| it.start() <= offsets.start)?;
+    ) -> Result<Option<KeyOffsets>, LogError> {
+        let Some(index) = self.key_index().filter(|it| it.start() <= offsets.start) else {
+            return Ok(None);
+        };
         let hash = SipHasher24::new_with_key(&index.tail.secret).hash(key).as_u64();
         let range = Entry { hash, offset: offsets.start }..Entry {
             hash,
@@ -162,17 +167,21 @@ impl Log {
             found.append(&mut newest);
         }
         for run in direction.order(&runs) {
-            run.find(&range, direction, limit, &mut found)
-                .inspect_err(|error| self.discard_run(run, error))
-                .ok()?;
+            if let Err(error) = run.find(&range, direction, limit, &mut found) {
+                self.discard_if_damaged(run, &error);
+                return if error.is_transient() { Err(error) } else { Ok(None) };
+            }
         }
         found.append(&mut newest);
         found.truncate(limit);
-        Some(KeyOffsets { offsets: found, indexed_to })
+        Ok(Some(KeyOffsets { offsets: found, indexed_to }))
     }
 
-    /// Drops a damaged run and everything after it.
-    fn discard_run(&self, run: &Arc<Run>, error: &LogError) {
+    /// Drops a damaged run and everything after it. A run that a merge has removed is not damaged.
+    fn discard_if_damaged(&self, run: &Arc<Run>, error: &LogError) {
+        if error.is_transient() {
+            return;
+        }
         let _updating = self.keys.updating.lock();
         self.change_key_index(|index| {
             let Some(position) = index.position(run) else { return Vec::new() };

@@ -4,9 +4,10 @@
 //! memory, whatever its size.
 
 use super::{Direction, EXTENSION};
-use crate::LogError;
 use crate::format::KeyHash;
+use crate::shared::CachedFile;
 use crate::vfs::{Vfs, VfsFile};
+use crate::{LogError, Shared};
 use ottla_proto::{LeaderEpoch, Offset};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
@@ -71,7 +72,7 @@ pub(super) struct Run {
 
 pub(super) struct Pages {
     pub(super) path: PathBuf,
-    file: Arc<dyn VfsFile>,
+    file: Arc<CachedFile>,
     /// From the file's name, so that a page of another file is invalid.
     seed: u32,
 }
@@ -84,7 +85,7 @@ impl Pages {
     ) -> Result<Self, LogError> {
         let path = dir.join(name);
         let file = open(&path).map_err(|error| LogError::io("open", &path, error))?;
-        Ok(Self { path, file, seed: crc32c::crc32c(name.as_bytes()) })
+        Ok(Self { path, file: CachedFile::pinned(file), seed: crc32c::crc32c(name.as_bytes()) })
     }
 
     fn crc(&self, number: u64, page: &[u8]) -> [u8; 4] {
@@ -98,7 +99,8 @@ impl Pages {
         );
         let mut bytes = Vec::new();
         self.file
-            .read_at(position, len, &mut bytes)
+            .get()
+            .and_then(|file| file.read_at(position, len, &mut bytes))
             .map_err(|error| LogError::io("read", &self.path, error))?;
         let is_valid = |(number, page): (u64, &[u8])| page[CRC_AT..] == self.crc(number, page);
         if bytes.len() < len || !numbers.zip(bytes.chunks(PAGE_BYTES)).all(is_valid) {
@@ -114,13 +116,15 @@ impl Pages {
             let crc = self.crc(number, page);
             page[CRC_AT..].copy_from_slice(&crc);
         }
-        let written = self.file.write_all_at(first * PAGE_BYTES as u64, &[bytes]);
+        let written =
+            self.file.get().and_then(|file| file.write_all_at(first * PAGE_BYTES as u64, &[bytes]));
         bytes.clear();
         written.map_err(|error| LogError::io("write", &self.path, error))
     }
 
     fn sync(&self) -> Result<(), LogError> {
-        self.file.sync_data().map_err(|error| LogError::io("sync", &self.path, error))
+        let synced = self.file.get().and_then(|file| file.sync_data());
+        synced.map_err(|error| LogError::io("sync", &self.path, error))
     }
 }
 
@@ -134,14 +138,21 @@ impl Run {
         }
     }
 
+    /// Lets the node close the file while it is unused.
+    pub(super) fn unpinned(self, shared: &Shared) -> Self {
+        self.pages.file.unpin(&shared.files, &self.pages.path);
+        self
+    }
+
     /// Durably writes sorted entries to a new file.
     pub(super) fn create(
-        vfs: &dyn Vfs,
+        shared: &Shared,
         dir: &Path,
         coverage: Coverage,
         pruned_to: Offset,
         entries: &mut dyn Iterator<Item = Result<Entry, LogError>>,
     ) -> Result<Self, LogError> {
+        let vfs = shared.vfs();
         let name = format!("{:016x}.{EXTENSION}", rand::random::<u64>());
         let pages = Pages::new(dir, &name, |path| vfs.create(path))?;
         let mut run =
@@ -150,7 +161,7 @@ impl Run {
             .fill(entries)
             .and_then(|()| vfs.sync_dir(dir).map_err(|error| LogError::io("sync", dir, error)));
         written.inspect_err(|_| run.remove(vfs))?;
-        Ok(run)
+        Ok(run.unpinned(shared))
     }
 
     fn fill(

@@ -1,7 +1,8 @@
 use super::Direction::{NewestFirst, OldestFirst};
 use super::*;
 use crate::format::*;
-use crate::vfs::{SimVfs, Vfs as _};
+use crate::log::tests::rule;
+use crate::vfs::{Fault, FaultRule, Operation, SimVfs, Vfs as _};
 use crate::*;
 use bytes::Bytes;
 use ottla_proto::TopicId;
@@ -33,6 +34,7 @@ impl Fixture {
 
     fn open(vfs: SimVfs, config: LogConfig, epoch: LeaderEpoch) -> Self {
         let shared = Shared::new(Arc::new(vfs.clone()));
+        shared.set_open_files(1);
         Self {
             vfs,
             log: Log::open(&shared, "/log".as_ref(), config, OpenMode::Recover).unwrap().0,
@@ -68,7 +70,7 @@ impl Fixture {
         let producer = Some(ProducerSequence { id: producer, epoch: 0, base_sequence: 0 });
         let mut batch = self.batch(&[key], &BatchOptions { producer, ..Default::default() });
         let KeyOffsets { offsets, indexed_to } =
-            self.log.find_key(key.as_bytes(), ALL, NewestFirst, 1).unwrap();
+            self.log.find_key(key.as_bytes(), ALL, NewestFirst, 1).unwrap().unwrap();
         let key = KeyCondition {
             hash: self.log.shared.hash_key(key.as_bytes()),
             expected,
@@ -126,7 +128,7 @@ impl Fixture {
         loop {
             self.catch_up();
             if let Some(found) =
-                self.log.find_key(key.as_bytes(), offsets.clone(), direction, limit)
+                self.log.find_key(key.as_bytes(), offsets.clone(), direction, limit).unwrap()
             {
                 return found.offsets;
             }
@@ -322,6 +324,32 @@ fn the_index_agrees_with_a_scan_whatever_happens() {
             }
         }
     }
+}
+
+#[test]
+fn runs_share_the_limit_of_descriptors_and_survive_a_lack_of_them() {
+    let mut it = Fixture::new(1 << 20);
+    for _ in 0..10 {
+        it.write(&["a"]);
+        it.catch_up();
+        it.log.flush_key_index().unwrap();
+    }
+    it.log.sync().unwrap();
+    let files = it.log.key_index_files().unwrap();
+    let exhaust = |it: &Fixture| {
+        it.vfs.fail(FaultRule { times: u64::MAX, ..rule(Operation::Open, ".keys", Fault::Emfile) });
+    };
+    assert_eq!((files.len(), it.vfs.open_files()), (10, 2));
+    exhaust(&it);
+    assert!(it.log.find_key(b"a", ALL, OldestFirst, 10).unwrap_err().is_transient());
+    assert!(it.log.merge_key_index(0).unwrap_err().is_transient());
+
+    it = it.lose_power(1);
+    exhaust(&it);
+    assert!(it.step().unwrap_err().is_transient());
+    it.vfs.heal();
+    assert_eq!(it.find("a", ALL, OldestFirst, 10), Vec::from_iter(0..10));
+    assert_eq!((it.log.key_index_files().unwrap(), it.vfs.open_files()), (files, 2));
 }
 
 fn check_against_scan(it: &Fixture, seed: u64) {
