@@ -1,6 +1,6 @@
 """The p99 of live writes at a third of the capacity, alone and beside each kind of background work.
 
-The work has its own topic, which is not cached. `disk_mb_s` shows that it was running.
+The work has its own topic, and no segment is cached. `disk_mb_s` shows that it was running.
 """
 
 import argparse
@@ -39,9 +39,7 @@ WORK = {
 
 
 def evict(disk: Volume) -> None:
-    """Only the old topic has more than one segment."""
-    later = disk.mount.glob("data/partitions/*/*[1-9]*.log")
-    for segment in [it for log in {it.parent for it in later} for it in log.glob("*.log")]:
+    for segment in disk.mount.glob("data/partitions/*/*.log"):
         with segment.open("rb") as file:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 

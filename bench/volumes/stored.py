@@ -114,7 +114,7 @@ def usage(cluster: Cluster, case: str) -> None:
 def measure(name: str, load_bytes: float) -> None:
     segment_bytes, batches, size = CASES[name]
     with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
-        disk = stack.enter_context(volume(Path(folder, "disk"), XFS))
+        disk = stack.enter_context(volume(Path(folder, "disk"), XFS, fuse=False))
         cluster = Cluster(Path(folder), 1, binary=binary(release=True))
         node = cluster.nodes[1]
         node.options["data_dir"] = node.data = disk.mount / "data"

@@ -2,7 +2,8 @@
 
 Each volume is a fifth of an EBS gp3 by default, so that two CPUs can saturate three nodes. `mb_s`
 counts until the volumes have everything, because Kafka would otherwise only fill the page cache.
-The kernel throttles in slices of 100 ms, which inflates latencies once a limit is reached.
+`--cgroup` uses the kernel's throttle, which works in slices of 100 ms and counts requests before
+they are merged.
 """
 
 import argparse
@@ -29,11 +30,13 @@ CASES = {
 SYSTEMS = ("ottla", "ottla-journal-volume", "kafka")
 
 
-def start(system: str, folder: Path, stack: ExitStack) -> tuple[str, list[Volume], Node | None]:
+def start(
+    system: str, folder: Path, fuse: bool, stack: ExitStack
+) -> tuple[str, list[Volume], Node | None]:
     """Returns the Kafka addresses, the volumes of the data and then the journals, and a node."""
     kinds = ("data", "journal") if system == "ottla-journal-volume" else ("data",)
     mounts = [folder / f"{kind}-{n}" for kind in kinds for n in (1, 2, 3)]
-    disks = [stack.enter_context(volume(mount)) for mount in mounts]
+    disks = [stack.enter_context(volume(mount, fuse=fuse)) for mount in mounts]
     if system == "kafka":
         logs = "log.dirs={directory}/data-{node}/logs\n"
         kafka = Kafka(folder, 3, overrides=logs, jvm=["-Xms1g", "-Xmx1g"])
@@ -55,7 +58,7 @@ def measure(system: str, name: str, clients: compare.Clients, args: argparse.Nam
     rate = round(load * args.mb * 1e6 / compare.RECORD_BYTES)
     case = compare.Case("java", partitions, 3 if rate else 1, rate, consumes=rate > 0)
     with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
-        bootstrap, disks, node = start(system, Path(folder), stack)
+        bootstrap, disks, node = start(system, Path(folder), not args.cgroup, stack)
         cluster = compare.Cluster(bootstrap.split(","), [])
         cluster.create(name, case)
         warm_up = args.warm if system == "kafka" else 30 if rate else 4
@@ -86,6 +89,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="bench/volumes/run writes", description=__doc__)
     parser.add_argument("--mb", type=int, default=25, help="bandwidth of a volume, in MB/s")
     parser.add_argument("--iops", type=int, default=600)
+    parser.add_argument("--cgroup", action="store_true", help="throttle with cgroups v1")
     parser.add_argument("--seconds", type=int, default=90)
     parser.add_argument("--warm", type=int, default=120, help="seconds of load to warm Kafka up")
     parser.add_argument("--cases", nargs="+", choices=CASES, default=list(CASES))
