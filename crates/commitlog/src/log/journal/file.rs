@@ -55,7 +55,7 @@ impl Dependent {
 pub(super) struct JournalFile {
     path: PathBuf,
     /// Created by the first append.
-    file: Option<Arc<dyn VfsFile>>,
+    pub(super) file: Option<Arc<dyn VfsFile>>,
     /// The end of the last frame.
     len: u64,
     /// The length of the file.

@@ -311,6 +311,9 @@ impl Journal {
 
     /// Frees the file that starts with `first_sequence`, after its checkpoint.
     fn release(&self, first_sequence: u64) -> Result<(), LogError> {
+        // Its first page may have left the cache, and commits must not wait while that is read.
+        let file = self.state.lock().previous.file.clone();
+        drop(file.map(|it| it.read_at(0, 1, &mut Vec::new())));
         let mut linked = self.linked.lock();
         let mut state = self.state.lock();
         state.check_online()?;
