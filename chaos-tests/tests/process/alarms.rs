@@ -115,15 +115,7 @@ async fn a_slow_disk_is_told_and_done_without() -> anyhow::Result<()> {
     cluster.create_topic("t", 1, &[]).await?;
     let leader = cluster.leader("t", 0).await?;
     let slow = leader % 3 + 1;
-    // With -D the node itself stays our child.
-    let delay = format!("--inject=fdatasync:delay_enter={}", DELAY.as_micros());
-    let strace = "exec strace -D -f -qq --seccomp-bpf -o /dev/null -e trace=fdatasync";
-    let through = wrapper(&cluster, &format!("{strace} {delay}"))?;
-    let node = cluster.node(slow);
-    node.stop()?;
-    node.runs(&through);
-    node.start()?;
-    cluster.wait_healthy().await?;
+    delay_syscall(&mut cluster, slow, "fdatasync", DELAY).await?;
     for _ in 0..5 {
         let took = write(&cluster, leader).await?;
         assert!(took >= DELAY, "{took:?}: it does not wait for node {slow}");
@@ -146,8 +138,26 @@ async fn a_slow_disk_is_told_and_done_without() -> anyhow::Result<()> {
     .await
 }
 
+/// Restarts a node, with a delay before each use of a system call.
+pub(crate) async fn delay_syscall(
+    cluster: &mut Cluster,
+    node: u64,
+    call: &str,
+    delay: Duration,
+) -> anyhow::Result<()> {
+    // With -D the node itself stays our child.
+    let strace = "exec strace -D -f -qq --seccomp-bpf -o /dev/null";
+    let delay = format!("-e trace={call} --inject={call}:delay_enter={}", delay.as_micros());
+    let through = wrapper(cluster, &format!("{strace} {delay}"))?;
+    let node = cluster.node(node);
+    node.stop()?;
+    node.runs(&through);
+    node.start()?;
+    cluster.wait_healthy().await
+}
+
 /// Checks whether processes can be traced here.
-fn try_strace() -> anyhow::Result<()> {
+pub(crate) fn try_strace() -> anyhow::Result<()> {
     let tried =
         Command::new("strace").args(["-D", "-f", "-qq", "-o", "/dev/null", "true"]).output();
     let tried = tried.context("strace does not start (Debian: strace)")?;

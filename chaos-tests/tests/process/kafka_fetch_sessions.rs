@@ -1,10 +1,13 @@
 //! Incremental fetch sessions (KIP-227). `test_responses.py` compares the responses with Kafka's.
 
+use crate::alarms::{delay_syscall, try_strace};
 use crate::kafka_calls::{TOPIC, call, connect, produce};
+use crate::network::not_tried;
 use ottla_chaos::kafka::Connection;
 use ottla_chaos::process::{Cluster, KAFKA_LISTEN, ottla, wait_until};
 use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::*;
+use std::time::Duration;
 
 const PARTITIONS: i32 = 50;
 
@@ -102,6 +105,26 @@ async fn a_byte_limit_starves_no_partition() -> anyhow::Result<()> {
         served.extend(with_records(&session.fetch(&[], 0).await?));
     }
     assert_eq!(served, [3, 4, 5, 3, 4, 5]);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_slow_disk_shortens_responses_and_starves_no_partition() -> anyhow::Result<()> {
+    if let Err(missing) = try_strace() {
+        return not_tried(&missing);
+    }
+    let (mut cluster, mut session) = Session::start().await?;
+    delay_syscall(&mut cluster, 1, "pread64", Duration::from_millis(25)).await?;
+    (session.connection, session.id, session.epoch) = (connect(&cluster, 1).await?, 0, 0);
+    let all = Vec::from_iter((0..PARTITIONS).map(|partition| (partition, 0)));
+    let mut served = with_records(&session.fetch(&all, 0).await?);
+    assert!(served.len() < all.len());
+    while served.len() < all.len() {
+        let more = with_records(&session.fetch(&[], 0).await?);
+        assert!(!more.is_empty());
+        served.extend(more);
+    }
+    assert_eq!(served[..all.len()], Vec::from_iter(0..PARTITIONS));
     Ok(())
 }
 

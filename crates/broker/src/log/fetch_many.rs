@@ -35,6 +35,10 @@ const BUDGET_TIMEOUT: Duration = Duration::from_secs(60);
 /// How often a response that waits for `min_bytes` checks whether others need its memory.
 const MEMORY_CHECK: Duration = Duration::from_millis(500);
 
+/// A response with records reads no further partitions after this time. On a busy disk, reading all
+/// of them can take longer than the client's request timeout, and so would each retry.
+const MAX_READ_TIME: Duration = Duration::from_secs(1);
+
 /// Waits for records until the deadline of the call.
 pub struct FetchMany<'a> {
     pub session: &'a mut FetchSession,
@@ -122,13 +126,15 @@ impl Operation for FetchMany<'_> {
         let mut downloads = call.broker.replicas.downloads();
         loop {
             let (pending, mut is_complete) = (session.take_pending(), false);
+            let started = Instant::now();
             for &slot in &pending {
                 if let Some(Ok(earlier)) = results.remove(&slot) {
                     bytes -= earlier.batches.len();
                 }
                 let partition = &session.entry(slot).partition;
                 // A response that holds memory must not wait for more.
-                let is_full = bytes > 0 && call.context.lacks_memory();
+                let is_full = bytes > 0
+                    && (call.context.lacks_memory() || started.elapsed() >= MAX_READ_TIME);
                 let left = if is_full { 0 } else { limit.saturating_sub(bytes) };
                 is_complete |= is_full;
                 let result = read_partition(call, partition, left, rack, redirects).await;
