@@ -21,6 +21,9 @@ const CONTENTION: Micros = SECOND;
 
 const MAX_PAUSE: Micros = 2 * SECOND;
 
+/// The size of a step on a contended disk: about what a slow volume transfers in 10 ms.
+pub(crate) const STEP_BYTES: usize = 256 * 1024;
+
 /// A disk is saturated if syncs of at least this duration took half of consecutive windows.
 const SATURATED_SYNC: Micros = 150_000;
 const SATURATION_WINDOW: Micros = 10 * SECOND;
@@ -29,7 +32,7 @@ const SATURATED_WINDOWS: u32 = 3;
 /// A kind of background work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Priority {
-    /// Consumers of old records. They get half of a contended disk's time.
+    /// Consumers of old records. They get a third of a contended disk's time.
     Backlog,
     /// Scrubbing, compaction, retention, uploads and moves. They share a quarter.
     Maintenance,
@@ -39,7 +42,7 @@ pub(crate) enum Priority {
 #[derive(Debug, Default)]
 pub(crate) struct DiskLoad {
     contended_until: Micros,
-    /// By priority: when the last slow step ended, and when its pause does.
+    /// By priority: when the last slow step ended, and when the last paused task resumes.
     steps: [(Micros, Micros); 2],
     /// Concurrent syncs count once.
     counted_until: Micros,
@@ -78,13 +81,21 @@ impl DiskLoad {
         // Concurrent steps wait for each other, so their time counts once.
         let (ended, until) = &mut self.steps[priority as usize];
         let took = took.min(now.saturating_sub(std::mem::replace(ended, now)));
-        let owed = match priority {
-            Priority::Backlog => took,
-            Priority::Maintenance => 3 * took,
+        let turn = match priority {
+            Priority::Backlog => 3 * took,
+            Priority::Maintenance => 4 * took,
         };
-        let pause = (until.saturating_sub(now) + owed).min(MAX_PAUSE);
+        // Tasks resume a whole turn apart, or one would use the disk during the pause of another.
+        let pause = ((*until).max(now - took) + turn - now).min(MAX_PAUSE);
         (*until, self.paused) = (now + pause, self.paused + pause);
         pause
+    }
+
+    /// The limit for one read from a file. A live write may have to wait for all of it.
+    pub(crate) fn limit_read(&self, priority: Priority, bytes: usize, now: Micros) -> usize {
+        let (_, until) = self.steps[priority as usize];
+        let is_paced = self.is_contended(now) && now < until + CONTENTION;
+        if is_paced { bytes.min(STEP_BYTES) } else { bytes }
     }
 
     pub(crate) fn is_saturated(&mut self, now: Micros) -> bool {
@@ -163,19 +174,34 @@ mod tests {
     }
 
     #[test]
-    fn tasks_of_one_priority_share_its_time() {
+    fn any_number_of_tasks_gets_the_share_of_its_priority() {
+        const STEP: Micros = SLOW_SYNC;
+        const STEPS: u64 = 10_000;
+        for (priority, percent) in [(Backlog, 33), (Maintenance, 25)] {
+            for tasks in [1, 2, 4, 20] {
+                let (mut load, mut resumes, mut now) = (DiskLoad::default(), vec![0; tasks], 0);
+                for _ in 0..STEPS {
+                    let next = resumes.iter_mut().min().unwrap();
+                    now = now.max(*next) + STEP;
+                    load.on_write(SLOW_SYNC, true, now);
+                    *next = now + load.on_step(priority, now - *next, now);
+                }
+                assert_eq!(100 * STEP * STEPS / now, percent, "{tasks} tasks");
+            }
+        }
+    }
+
+    #[test]
+    fn reads_are_small_only_while_consumers_compete_with_writes() {
         let mut load = DiskLoad::default();
-        load.on_write(SLOW_SYNC, true, 0);
-        let steps = [
-            (Maintenance, 10_000),
-            (Maintenance, 10_000),
-            (Maintenance, 20_000),
-            (Backlog, 20_000),
-        ];
-        assert_eq!(
-            steps.map(|(it, now)| load.on_step(it, 10_000, now)),
-            [30_000, 30_000, 50_000, 10_000]
-        );
+        for (second, read, expected) in
+            [(10, 0, usize::MAX), (11, SLOW_STEP, STEP_BYTES), (20, 0, usize::MAX)]
+        {
+            let now = second * SECOND;
+            load.on_write(SLOW_SYNC, true, now);
+            load.on_step(Backlog, read, now);
+            assert_eq!(load.limit_read(Backlog, usize::MAX, now), expected);
+        }
     }
 
     #[test]

@@ -309,6 +309,8 @@ impl Replicas {
                 if let Some(found) = hot.filter(|_| still_leading(&target, &status)) {
                     return Ok(fetched(found, end, &status));
                 }
+                let max_bytes =
+                    self.context.pacer(&target).limit_read(Priority::Backlog, max_bytes);
                 let read = move |log: &Log| isolation.read(log, offset, end, max_bytes);
                 return match self.read(&target, read).await {
                     Ok(Some(found)) => Ok(fetched(found, end, &status)),

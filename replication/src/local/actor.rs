@@ -21,7 +21,7 @@ use crate::local::state::partition::{
 };
 use crate::local::state::session::Session;
 use crate::local::{Context, watermarks};
-use crate::pacing::Priority;
+use crate::pacing::{Priority, STEP_BYTES};
 use bytes::Bytes;
 use effects::Payload;
 use futures::FutureExt as _;
@@ -343,9 +343,11 @@ impl Actor {
 
     fn start_ops(&mut self) {
         // A move keeps its syncs small. The leader slows down, because the credit returns late.
-        let yields = (self.sync_wanted || self.syncing.is_some())
-            && self.is_moving()
-            && self.context.pacer(&self.partition).is_contended();
+        let is_paced = self.is_moving() && self.context.pacer(&self.partition).is_contended();
+        let yields = is_paced && (self.sync_wanted || self.syncing.is_some());
+        if is_paced && !yields {
+            self.ops.split_copies(STEP_BYTES);
+        }
         while self.running.is_none() && self.blocked_until.is_none() && !yields {
             match self.ops.next(
                 self.replica.stage(),

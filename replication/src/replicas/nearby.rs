@@ -72,11 +72,11 @@ impl Replicas {
         if let Some(found) = isolation.read_hot(&log, offset, end, max_bytes) {
             return Ok(fetched(found, end, &follower.status));
         }
+        let pacer = self.context.pacer(&follower.partition);
+        let max_bytes = pacer.limit_read(Priority::Backlog, max_bytes);
         // Records below the high watermark are never truncated. Those deleted since, or
         // unreadable here, the leader may still have.
-        match self
-            .context
-            .pacer(&follower.partition)
+        match pacer
             .run(Priority::Backlog, move || isolation.read(&log, offset, end, max_bytes))
             .await
         {

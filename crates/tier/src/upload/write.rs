@@ -145,8 +145,8 @@ fn build(
         if builder.until >= end || builder.bytes >= limit {
             break;
         }
-        let batches =
-            pacer.run_blocking(|| log.read(builder.until, end, BLOCK_BYTES.min(limit as usize)))?;
+        let read = |max_bytes| log.read(builder.until, end, max_bytes);
+        let batches = pacer.read_blocking(BLOCK_BYTES.min(limit as usize), read)?;
         if batches.is_empty() {
             break;
         }

@@ -249,6 +249,20 @@ impl OpQueue {
         self.waiting.push_front(op);
     }
 
+    /// Ends the next operation with the copy at which it reaches `bytes`.
+    pub(super) fn split_copies(&mut self, bytes: usize) {
+        let Some(Op::Copy(stage, copies)) = self.waiting.front_mut() else { return };
+        let mut total = 0;
+        let last = copies.iter().position(|copy| {
+            total += copy.batches.len();
+            total >= bytes
+        });
+        if let Some(last) = last.filter(|last| last + 1 < copies.len()) {
+            let rest = Op::Copy(*stage, copies.split_off(last + 1));
+            self.waiting.insert(1, rest);
+        }
+    }
+
     /// The next operation of the current stage, if it may begin. Drops those of earlier
     /// stages.
     pub(super) fn next(&mut self, stage: Stage, syncing: bool, trimming: bool) -> Option<Op> {

@@ -52,6 +52,10 @@ impl Pacer {
         self.load.lock().is_contended(self.clock.micros())
     }
 
+    pub(crate) fn limit_read(&self, priority: Priority, bytes: usize) -> usize {
+        self.load.lock().limit_read(priority, bytes, self.clock.micros())
+    }
+
     pub(crate) fn pause_after(&self, priority: Priority, took: Duration) -> Duration {
         Duration::from_micros(self.load.lock().on_step(
             priority,
@@ -74,9 +78,9 @@ impl Pacer {
         Ok(result)
     }
 
-    /// Runs a step of maintenance on this thread, and blocks for the pause.
-    pub fn run_blocking<T>(&self, step: impl FnOnce() -> T) -> T {
-        let (result, took) = timed(step);
+    /// Runs a read for maintenance on this thread, and blocks for the pause. `read` gets its limit.
+    pub fn read_blocking<T>(&self, max_bytes: usize, read: impl FnOnce(usize) -> T) -> T {
+        let (result, took) = timed(|| read(self.limit_read(Priority::Maintenance, max_bytes)));
         std::thread::sleep(self.pause_after(Priority::Maintenance, took));
         result
     }
