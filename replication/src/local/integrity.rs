@@ -20,7 +20,11 @@ pub(crate) async fn run(context: Arc<Context>) {
         divergence::run(&context),
         removals::run(&context),
     );
-    tokio::join!(context.stop.run_until_cancelled(checks), repair::run(&context));
+    tokio::join!(
+        context.stop.run_until_cancelled(checks),
+        repair::run(&context),
+        repair::clear_suspicions(&context)
+    );
 }
 
 pub(crate) fn report(context: &Context) -> Integrity {
@@ -69,6 +73,8 @@ pub(crate) fn report(context: &Context) -> Integrity {
             add("may have lost records, and waits for a complete replica or for `ottla cluster accept-loss`".to_owned());
         } else if log.is_suspect() && !status.was_in_sync {
             add("may have lost records, and waits for the other replicas".to_owned());
+        } else if log.is_suspect() && !log.has_lost_producers() {
+            add("is in sync again, but is still marked as suspect on disk".to_owned());
         }
     }
     report

@@ -38,6 +38,7 @@ async fn other_replicas_replace_a_missing_outdated_or_foreign_volume() -> anyhow
         }?;
         start(&mut cluster, &[1, 2, 3])?;
         cluster.wait_healthy().await?;
+        assert!(!log_dirs(&cluster, TOPIC).await?[index].join("tail-lost").exists());
         assert_eq!(read(&cluster)?, values(0..end));
         for (other, node) in cluster.nodes().iter().enumerate().skip(index) {
             assert_eq!(node.log()?.contains("the journal volume is missing"), other == index);

@@ -69,7 +69,7 @@ pub(super) async fn run(context: &Context) {
         // Clients wait for the repairs of leaders.
         partitions.sort_by_cached_key(|partition| partition.leading().is_none());
         for partition in partitions {
-            let Some((status, log)) = partition.status().zip(partition.log()) else { continue };
+            let Some(log) = partition.status().and(partition.log()) else { continue };
             let job = || Job {
                 context,
                 partition: &partition,
@@ -99,8 +99,17 @@ pub(super) async fn run(context: &Context) {
             {
                 tracing::warn!(partition = %partition.id, %error, "failed to repair the producer state; will retry");
             }
-            if status.was_in_sync
-                && log.is_suspect()
+        }
+    }
+}
+
+/// Removes the marks of suspect replicas that are in sync again. A crash before that makes them suspect
+/// once more, so this does not wait for the repairs of segments.
+pub(super) async fn clear_suspicions(context: &Context) {
+    while pause(context, Instant::now(), |_| CHECK_INTERVAL).await {
+        for partition in context.all_partitions() {
+            if let Some(log) = partition.log().filter(|log| log.is_suspect())
+                && partition.status().is_some_and(|status| status.was_in_sync)
                 && (log.has_lost_tail() || !log.has_lost_producers())
             {
                 let log = Arc::clone(log);
