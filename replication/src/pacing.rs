@@ -1,8 +1,11 @@
 //! Shares a disk between live writes and background work. No clock, lock or I/O.
 //!
-//! A volume's capacity is unknown and changes, so nothing here is a rate. Background work runs in
-//! small steps. While live writes are slow, a step that waited for the disk is followed by a pause in
+//! A volume's capacity is unknown and changes, so no rate is configured. Background work runs in small
+//! steps. While live writes are slow, a step that waited for the disk is followed by a pause in
 //! proportion to its duration. Work on a fast disk or in the page cache never pauses, and none starves.
+//!
+//! Readahead and a volume's burst credit make most steps look free, and the next live write pays for
+//! them. So when the disk limits the work, a probe measures its rate, and it then runs evenly below that.
 
 use crate::flow::Micros;
 use ottla_commitlog::JournalUsage;
@@ -17,9 +20,14 @@ const SLOW_SYNC: Micros = 20_000;
 const SLOW_STEP: Micros = 5_000;
 
 /// How long the disk counts as contended after a slow sync.
-const CONTENTION: Micros = SECOND;
+const CONTENTION: Micros = 3 * SECOND;
 
 const MAX_PAUSE: Micros = 2 * SECOND;
+
+/// The number of slow steps in a probe, and how long its result is used.
+const PROBE_STEPS: u32 = 6;
+const PROBE_LIFETIME: Micros = 60 * SECOND;
+const MAX_DOUBLINGS: u64 = 2;
 
 /// The size of a step on a contended disk: about what a slow volume transfers in 10 ms.
 pub(crate) const STEP_BYTES: usize = 256 * 1024;
@@ -34,16 +42,85 @@ const SATURATED_WINDOWS: u32 = 3;
 pub(crate) enum Priority {
     /// Consumers of old records. They get a third of a contended disk's time.
     Backlog,
-    /// Scrubbing, compaction, retention, uploads and moves. They share a quarter.
+    /// Scrubbing, compaction, uploads and moves. They share a quarter.
     Maintenance,
+    /// Retention and recovery points, which wait for syncs rather than for bytes. They share a quarter.
+    Housekeeping,
+}
+
+/// The cost of one step of background work.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Step {
+    pub(crate) took: Micros,
+    /// What the disk transfers for it.
+    pub(crate) bytes: u64,
+}
+
+/// The schedule of the tasks of one priority.
+#[derive(Debug, Default)]
+struct Schedule {
+    /// The end of the last slow step.
+    waited_until: Micros,
+    /// When the last paused task resumes.
+    paused_until: Micros,
+    probe: Probe,
+    /// The result of the last probe: bytes per second, and when it expires.
+    rate: (u64, Micros),
+}
+
+/// The totals of consecutive steps.
+#[derive(Debug, Default)]
+struct Probe {
+    started: Micros,
+    bytes: u64,
+    slow_bytes: u64,
+    slow_steps: u32,
+    turns: Micros,
+}
+
+impl Schedule {
+    /// While live writes stay fast, the rate doubles at intervals until there is none. Lifting it at
+    /// once would cause the next slow write.
+    fn rate(&self, contended_until: Micros, now: Micros) -> Option<u64> {
+        let (rate, expires) = self.rate;
+        let doublings = now.saturating_sub(contended_until) / CONTENTION;
+        (now < expires && doublings <= MAX_DOUBLINGS).then(|| rate << doublings)
+    }
+
+    /// `turn` is zero unless the step was slow.
+    fn measure(&mut self, bytes: u64, turn: Micros, now: Micros) {
+        let probe = &mut self.probe;
+        probe.bytes += bytes;
+        if turn == 0 || bytes == 0 {
+            return;
+        }
+        probe.slow_bytes += bytes;
+        probe.slow_steps += 1;
+        // The pauses that other tasks have not finished belong to the probe.
+        let end = now.max(self.paused_until);
+        let elapsed = end.saturating_sub(probe.started).max(1);
+        // Neither work that something else limits nor small random reads show the disk's bandwidth.
+        let is_valid = elapsed <= 4 * probe.turns;
+        let is_bulk = probe.bytes >= u64::from(PROBE_STEPS) * STEP_BYTES as u64 / 2;
+        if is_valid && is_bulk && probe.slow_steps == PROBE_STEPS {
+            // If all steps were slow, they have paid for themselves, and the rate stays.
+            let allowed =
+                (2 * probe.slow_bytes).saturating_sub(probe.bytes).max(probe.bytes * 2 / 5);
+            self.rate = ((allowed * SECOND).div_ceil(elapsed), now + PROBE_LIFETIME);
+        }
+        if !is_valid || probe.slow_steps == PROBE_STEPS {
+            *probe = Probe { started: end, ..Probe::default() };
+        }
+        probe.turns += turn;
+    }
 }
 
 /// What is known about the load of one data directory.
 #[derive(Debug, Default)]
 pub(crate) struct DiskLoad {
     contended_until: Micros,
-    /// By priority: when the last slow step ended, and when the last paused task resumes.
-    steps: [(Micros, Micros); 2],
+    /// By priority.
+    schedules: [Schedule; 3],
     /// Concurrent syncs count once.
     counted_until: Micros,
     window: u64,
@@ -69,33 +146,49 @@ impl DiskLoad {
         }
     }
 
-    pub(crate) fn is_contended(&self, now: Micros) -> bool {
+    fn is_contended(&self, now: Micros) -> bool {
         now < self.contended_until
     }
 
     /// A step has ended. Returns how long its task must pause.
-    pub(crate) fn on_step(&mut self, priority: Priority, took: Micros, now: Micros) -> Micros {
-        if took < SLOW_STEP || !self.is_contended(now) {
+    pub(crate) fn on_step(&mut self, priority: Priority, step: Step, now: Micros) -> Micros {
+        let is_slow = step.took >= SLOW_STEP && self.is_contended(now);
+        let schedule = &mut self.schedules[priority as usize];
+        // Concurrent steps wait for each other, so their time counts once.
+        let waited = match is_slow {
+            false => 0,
+            true => step
+                .took
+                .min(now.saturating_sub(std::mem::replace(&mut schedule.waited_until, now))),
+        };
+        let mut turn = match priority {
+            Priority::Backlog => 3 * waited,
+            Priority::Maintenance | Priority::Housekeeping => 4 * waited,
+        };
+        match schedule.rate(self.contended_until, now) {
+            Some(rate) => turn = turn.max(step.bytes.saturating_mul(SECOND) / rate),
+            None if priority == Priority::Housekeeping => {}
+            None => schedule.measure(step.bytes, turn, now),
+        }
+        if turn == 0 {
             return 0;
         }
-        // Concurrent steps wait for each other, so their time counts once.
-        let (ended, until) = &mut self.steps[priority as usize];
-        let took = took.min(now.saturating_sub(std::mem::replace(ended, now)));
-        let turn = match priority {
-            Priority::Backlog => 3 * took,
-            Priority::Maintenance => 4 * took,
-        };
         // Tasks resume a whole turn apart, or one would use the disk during the pause of another.
-        let pause = ((*until).max(now - took) + turn - now).min(MAX_PAUSE);
-        (*until, self.paused) = (now + pause, self.paused + pause);
+        let pause = (schedule.paused_until.max(now - waited) + turn - now).min(MAX_PAUSE);
+        (schedule.paused_until, self.paused) = (now + pause, self.paused + pause);
         pause
     }
 
-    /// The limit for one read from a file. A live write may have to wait for all of it.
-    pub(crate) fn limit_read(&self, priority: Priority, bytes: usize, now: Micros) -> usize {
-        let (_, until) = self.steps[priority as usize];
-        let is_paced = self.is_contended(now) && now < until + CONTENTION;
-        if is_paced { bytes.min(STEP_BYTES) } else { bytes }
+    /// Whether steps must stay within [`STEP_BYTES`]. A live write may have to wait for all in flight.
+    pub(crate) fn needs_small_steps(&self, priority: Priority, now: Micros) -> bool {
+        let (since, duration) = match priority {
+            // Most consumers read from the page cache, where small reads would only cost CPU time.
+            Priority::Backlog => (self.schedules[priority as usize].paused_until, CONTENTION),
+            Priority::Maintenance | Priority::Housekeeping => {
+                (self.contended_until, PROBE_LIFETIME)
+            }
+        };
+        since > 0 && now < since + duration
     }
 
     pub(crate) fn is_saturated(&mut self, now: Micros) -> bool {
@@ -157,6 +250,52 @@ mod tests {
     use super::Priority::{Backlog, Maintenance};
     use super::*;
 
+    fn lasting(took: Micros) -> Step {
+        Step { took, bytes: STEP_BYTES as u64 }
+    }
+
+    /// The percentage of a volume that a reader gets in each minute. A step transfers for 10 ms.
+    fn shares(burst: Micros, think_times: &[Micros]) -> Vec<u64> {
+        let (mut load, mut now, mut free_at) = (DiskLoad::default(), SECOND, 0);
+        let minute = |think_time: &Micros| {
+            let (end, mut steps) = (now + 60 * SECOND, 0);
+            while now < end {
+                free_at = free_at.max(now - burst) + 10_000;
+                let took = free_at.saturating_sub(now);
+                now += took;
+                load.on_write(SLOW_SYNC, true, now);
+                now += load.on_step(Maintenance, lasting(took), now) + think_time;
+                steps += 1;
+            }
+            steps / 60
+        };
+        think_times.iter().map(minute).collect()
+    }
+
+    #[test]
+    fn burst_credit_does_not_let_work_fill_a_volume_and_probes_do_not_starve_it() {
+        assert_eq!(shares(0, &[0; 4]), [25; 4]);
+        assert_eq!(shares(30_000, &[0; 4]), [40; 4]);
+    }
+
+    #[test]
+    fn work_that_limits_itself_sets_no_rate_for_later_work() {
+        assert_eq!(shares(0, &[460_000, 0]), [2, 25]);
+    }
+
+    #[test]
+    fn small_reads_set_no_rate_and_cached_reads_do_not_wait_for_one() {
+        for (bytes, sets_rate) in [(STEP_BYTES as u64, true), (8192, false)] {
+            let (mut load, mut now) = (DiskLoad::default(), SECOND);
+            for _ in 0..2 * PROBE_STEPS {
+                load.on_write(SLOW_SYNC, true, now);
+                now += load.on_step(Backlog, Step { took: SLOW_STEP, bytes }, now) + SLOW_STEP;
+            }
+            assert_eq!(load.on_step(Backlog, lasting(0), now) > 0, sets_rate);
+            assert_eq!(load.on_step(Backlog, Step { took: 0, bytes: 0 }, now), 0);
+        }
+    }
+
     #[test]
     fn only_slow_steps_beside_slow_writes_on_the_same_volume_pause() {
         for (sync, is_shared, step, at, expected) in [
@@ -169,8 +308,16 @@ mod tests {
         ] {
             let mut load = DiskLoad::default();
             load.on_write(sync, is_shared, step);
-            assert_eq!(load.on_step(Maintenance, step, step + at), expected);
+            assert_eq!(load.on_step(Maintenance, lasting(step), step + at), expected);
         }
+    }
+
+    #[test]
+    fn a_rate_is_lifted_in_steps_while_writes_are_fast() {
+        let schedule = Schedule { rate: (10, PROBE_LIFETIME), ..Schedule::default() };
+        let rates = [0, 1, 2, 3].map(|intervals| schedule.rate(0, intervals * CONTENTION));
+        assert_eq!(rates, [Some(10), Some(20), Some(40), None]);
+        assert_eq!(schedule.rate(PROBE_LIFETIME, PROBE_LIFETIME), None);
     }
 
     #[test]
@@ -184,7 +331,7 @@ mod tests {
                     let next = resumes.iter_mut().min().unwrap();
                     now = now.max(*next) + STEP;
                     load.on_write(SLOW_SYNC, true, now);
-                    *next = now + load.on_step(priority, now - *next, now);
+                    *next = now + load.on_step(priority, lasting(now - *next), now);
                 }
                 assert_eq!(100 * STEP * STEPS / now, percent, "{tasks} tasks");
             }
@@ -192,16 +339,18 @@ mod tests {
     }
 
     #[test]
-    fn reads_are_small_only_while_consumers_compete_with_writes() {
+    fn steps_are_small_for_paced_consumers_and_for_maintenance_after_slow_writes() {
         let mut load = DiskLoad::default();
-        for (second, read, expected) in
-            [(10, 0, usize::MAX), (11, SLOW_STEP, STEP_BYTES), (20, 0, usize::MAX)]
-        {
+        for (second, read, expected) in [(1, 0, false), (2, SLOW_STEP, true), (20, 0, false)] {
             let now = second * SECOND;
             load.on_write(SLOW_SYNC, true, now);
-            load.on_step(Backlog, read, now);
-            assert_eq!(load.limit_read(Backlog, usize::MAX, now), expected);
+            load.on_step(Backlog, lasting(read), now);
+            assert_eq!(load.needs_small_steps(Backlog, now), expected);
         }
+        assert_eq!(
+            [80, 90].map(|at| load.needs_small_steps(Maintenance, at * SECOND)),
+            [true, false]
+        );
     }
 
     #[test]

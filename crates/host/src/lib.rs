@@ -56,6 +56,6 @@ pub use memory_limit::memory_limit;
 pub use names::{Lookup, Names};
 pub use net::{Accept, Listener, Network, Peer, Socket, Stream};
 pub use tcp::Tcp;
-pub use usage::Usage;
+pub use usage::{Usage, thread_disk_bytes};
 pub use wall_clock::{unix_time, wall_clock_ms};
 pub use work::{Blocking, WorkLost, blocking, cpus, delay_work};

@@ -1,4 +1,4 @@
-//! Processor time and memory of a process, from Linux (proc(5)).
+//! CPU time, memory and disk I/O of a process, from Linux (proc(5)).
 
 use std::fs;
 use std::io::{Error, ErrorKind, Result};
@@ -49,6 +49,17 @@ impl Usage {
             threads: value(status, "Threads:")?,
         })
     }
+}
+
+/// The bytes that this thread has made disks read or write. Readahead counts, and reads from the page
+/// cache do not. Zero except on Linux.
+#[must_use]
+pub fn thread_disk_bytes() -> u64 {
+    #[cfg(target_os = "linux")]
+    if let Ok(usage) = nix::sys::resource::getrusage(nix::sys::resource::UsageWho::RUSAGE_THREAD) {
+        return (usage.block_reads() + usage.block_writes()) as u64 * 512;
+    }
+    0
 }
 
 pub(crate) fn kibibytes(status: &str, name: &str) -> Option<u64> {

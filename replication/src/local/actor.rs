@@ -6,12 +6,12 @@
 mod effects;
 mod fit;
 mod ops;
+mod publish;
 pub(super) mod requests;
 mod reset;
 
 use crate::core::{
-    Durability, Event, FollowRefusal, LogState, Replica, ReplicaConfig, ReplicaStatus, RoleKind,
-    View,
+    Durability, Event, FollowRefusal, LogState, Replica, ReplicaConfig, ReplicaStatus, View,
 };
 use crate::local::state::journals::GroupCommit;
 use crate::local::state::pacer::timed;
@@ -21,7 +21,7 @@ use crate::local::state::partition::{
 };
 use crate::local::state::session::Session;
 use crate::local::{Context, watermarks};
-use crate::pacing::{Priority, STEP_BYTES};
+use crate::pacing::{Priority, STEP_BYTES, Step};
 use bytes::Bytes;
 use effects::Payload;
 use futures::FutureExt as _;
@@ -61,8 +61,8 @@ pub(super) struct Actor {
     running: Option<Running>,
     /// A deletion of old segments, beside which appends continue.
     trimming: Option<Running>,
-    /// Whether the last records that this follower received were already committed.
-    is_behind: bool,
+    /// The high watermark that came with the last records from a leader.
+    leader_watermark: Offset,
     commits: Arc<GroupCommit>,
     syncing: Option<Syncing>,
     sync_wanted: bool,
@@ -79,7 +79,7 @@ pub(super) struct Actor {
 
 /// A sync in flight.
 enum Syncing {
-    Segment(Blocking<(Result<Offset, LogError>, Duration)>),
+    Segment(Blocking<(Result<Offset, LogError>, Step)>),
     Journal,
 }
 
@@ -115,7 +115,7 @@ impl Actor {
             ops: OpQueue::default(),
             running: None,
             trimming: None,
-            is_behind: false,
+            leader_watermark: 0,
             commits,
             syncing: None,
             sync_wanted: false,
@@ -202,7 +202,7 @@ impl Actor {
             && let Poll::Ready(synced) = work.poll_unpin(task)
         {
             let synced =
-                synced.inspect(|(_, took)| self.pace(*took)).map_err(|lost| lost.to_string());
+                synced.inspect(|(_, step)| self.pace(*step)).map_err(|lost| lost.to_string());
             self.on_synced(synced.and_then(|(it, _)| it.map_err(|error| error.to_string())));
         } else if self.timer_at.is_some() && self.timer.poll_unpin(task).is_ready() {
             self.timer_at = None;
@@ -215,21 +215,23 @@ impl Actor {
     }
 
     /// After a sync of the segment. A follower that catches up is neither live nor paused.
-    fn pace(&mut self, took: Duration) {
+    fn pace(&mut self, step: Step) {
         let pacer = self.context.pacer(&self.partition);
         if self.is_moving() {
-            let pause = pacer.pause_after(Priority::Maintenance, took);
+            let pause = pacer.pause_after(Priority::Maintenance, step);
             self.blocked_until =
                 self.blocked_until.max((!pause.is_zero()).then(|| Instant::now() + pause));
         } else if self.replica.isr().contains(&self.context.node_id) {
-            pacer.on_write(took, true);
+            pacer.on_write(Duration::from_micros(step.took), true);
         }
     }
 
     /// Whether this is a new replica for which no write waits.
     fn is_moving(&self) -> bool {
         let me = self.context.node_id;
-        self.is_behind && !self.replica.isr().contains(&me) && self.partition.is_adding(me)
+        self.published.synced < self.leader_watermark
+            && !self.replica.isr().contains(&me)
+            && self.partition.is_adding(me)
     }
 
     fn on_synced(&mut self, synced: Result<Offset, String>) {
@@ -288,7 +290,7 @@ impl Actor {
                 };
                 let name = || self.context.name(self.partition.id);
                 self.copying.begin(&self.context.tracer, name, &incoming.trace_parents, end);
-                self.is_behind = end < watermark;
+                self.leader_watermark = watermark;
                 let log_start = incoming.log_start;
                 let event = Event::Data { of, base, end, watermark, log_start };
                 let effects = self.replica.step(event, self.context.clock.now());
@@ -343,7 +345,8 @@ impl Actor {
 
     fn start_ops(&mut self) {
         // A move keeps its syncs small. The leader slows down, because the credit returns late.
-        let is_paced = self.is_moving() && self.context.pacer(&self.partition).is_contended();
+        let is_paced = self.is_moving()
+            && self.context.pacer(&self.partition).needs_small_steps(Priority::Maintenance);
         let yields = is_paced && (self.sync_wanted || self.syncing.is_some());
         if is_paced && !yields {
             self.ops.split_copies(STEP_BYTES);
@@ -369,7 +372,7 @@ impl Actor {
         let may_sync = !self.running.as_ref().is_some_and(|running| running.removes);
         if self.sync_wanted && self.syncing.is_none() && may_sync && self.failure.is_none() {
             self.sync_wanted = false;
-            if self.log.fits_journal() {
+            if self.log.fits_journal() && !is_paced {
                 self.syncing = Some(Syncing::Journal);
                 self.commits.add(Arc::clone(&self.log), Arc::clone(&self.partition));
             } else {
@@ -395,7 +398,11 @@ impl Actor {
 
     fn sync_segment(&mut self) {
         let log = Arc::clone(&self.log);
-        let work = self.context.disk_threads[self.directory()].run(move || timed(|| log.sync()));
+        let work = self.context.disk_threads[self.directory()].run(move || {
+            let bytes = log.unsynced_bytes();
+            let (synced, took) = timed(|| log.sync());
+            (synced, Step { took: took.as_micros() as u64, bytes })
+        });
         (self.syncing, self.needs_poll) = (Some(Syncing::Segment(work)), true);
     }
 
@@ -476,59 +483,6 @@ impl Actor {
             self.context.fail(&self.partition, &reason);
             self.failure = Some(reason);
             self.step(Event::DiskFailed);
-        }
-    }
-
-    /// The replica's status, with the log start that includes the bucket.
-    fn status(&self) -> ReplicaStatus {
-        let status = self.replica.status();
-        let Some(remote) = &self.remote else { return status };
-        let log_start = remote.log_start(status.local_start).min(status.high_watermark);
-        ReplicaStatus { log_start, ..status }
-    }
-
-    /// Publishes the state to readers, and wakes the followers' sessions if there is something
-    /// to send.
-    fn publish(&mut self) {
-        let (status, before) = (self.status(), self.published);
-        let urgency_changed = self.partition.followers.publish(&self.replica);
-        if status != before {
-            self.publish_status(status);
-        }
-        if status.role != before.role || status.leader_epoch != before.leader_epoch {
-            self.copying.start_over();
-        }
-        self.copying.synced(status.synced);
-        if let (None, Some(to)) = (before.rejected_truncation, status.rejected_truncation) {
-            tracing::error!(
-                partition = %self.partition.id, to, committed = status.protected,
-                "LEADER_LACKS_RECORDS: keeping committed records instead of following the leader"
-            );
-        }
-        if status.role != RoleKind::Leader || status.leader_epoch != before.leader_epoch {
-            for session in self.served.drain(..) {
-                session.forget(self.partition.id);
-            }
-            return;
-        }
-        let id = self.partition.id;
-        if urgency_changed
-            || (status.log_start, status.log_end) != (before.log_start, before.log_end)
-        {
-            self.served.retain(|session| session.wake(id));
-        } else if status.high_watermark != before.high_watermark {
-            self.served.retain(|session| session.wake_for_watermark(id));
-        }
-    }
-
-    fn publish_status(&mut self, status: ReplicaStatus) {
-        self.published = status;
-        if self.failure.is_some() {
-            return;
-        }
-        self.partition.published.set_running(status, self.replica.isr());
-        if status.leader.is_none() {
-            self.context.leaderless.notify_one();
         }
     }
 

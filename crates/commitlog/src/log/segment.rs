@@ -3,7 +3,7 @@
 use super::index::{self, Index, TimeEntry};
 use super::segment_file::SegmentFile;
 use super::txn_index::TxnIndex;
-use super::walk::{HEADERS_CHUNK_BYTES, LOOKUP_CHUNK_BYTES, SCAN_CHUNK_BYTES, Walker};
+use super::walk::{BACKGROUND_CHUNK_BYTES, HEADERS_CHUNK_BYTES, LOOKUP_CHUNK_BYTES, Walker};
 use crate::LogError;
 use crate::error::is_transient;
 use crate::format::{BatchHeader, check_batch};
@@ -475,7 +475,7 @@ impl Segment {
 
     /// Reads all batches, and checks their offsets.
     pub(super) fn scan(&self, size: u64, log_start: Offset) -> Walker<'_> {
-        self.walk(0, size, SCAN_CHUNK_BYTES).checking_offsets(self.base, log_start)
+        self.walk(0, size, BACKGROUND_CHUNK_BYTES).checking_offsets(self.base, log_start)
     }
 
     /// Walks from the batch at `position`.

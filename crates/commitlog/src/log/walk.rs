@@ -15,6 +15,9 @@ pub(crate) const LOOKUP_CHUNK_BYTES: usize = 8 * 1024;
 /// read, and a walk over large ones stays cheap.
 pub(crate) const HEADERS_CHUNK_BYTES: usize = 64 * 1024;
 
+/// The size of a read beside live writes, which may have to wait for it.
+pub(crate) const BACKGROUND_CHUNK_BYTES: usize = 256 * 1024;
+
 /// Bytes read at once when every byte is read.
 pub(crate) const SCAN_CHUNK_BYTES: usize = 1024 * 1024;
 

@@ -497,6 +497,25 @@ mod tests {
     use ottla_commitlog::{LogConfig, OpenMode, Shared};
 
     #[test]
+    fn split_copies_keep_their_order() {
+        let outbox = Arc::new(crate::local::state::outbox::Outbox::new(100));
+        let mut queue = OpQueue::default();
+        for size in [1, 2, 3, 9, 4] {
+            let (batches, credit) = (vec![0; size].into(), Credit::new(&outbox, 0, size, 0));
+            queue.push(Op::Copy(
+                Stage(1),
+                vec![CopiedBatches { batches, credit, purge_horizon: 0 }],
+            ));
+        }
+        let steps = std::iter::from_fn(|| {
+            queue.split_copies(5);
+            let Op::Copy(_, copies) = queue.next(Stage(1), false, false)? else { return None };
+            Some(Vec::from_iter(copies.iter().map(|it| it.batches.len())))
+        });
+        assert_eq!(Vec::from_iter(steps), [vec![1, 2, 3], vec![9], vec![4]]);
+    }
+
+    #[test]
     fn a_truncation_below_a_risen_log_start_leaves_the_log_online() -> Result<(), LogError> {
         let shared = Shared::new(Arc::new(SimVfs::new()));
         let (log, _) =

@@ -4,7 +4,7 @@ mod postponed;
 
 use crate::local::Context;
 use crate::local::maintenance::{held, pause, settle};
-use crate::local::state::pacer::Pacer;
+use crate::local::state::pacer::{Pacer, StepMeter};
 use crate::local::state::partition::Partition;
 use crate::log_config::COORDINATOR_SEGMENT_BYTES;
 use crate::options::Limits;
@@ -148,7 +148,8 @@ async fn conclude(partition: &Partition, result: Result<Result<(), LogError>, St
 /// Rate limit of compaction. It also tells the cleaner to stop.
 pub(super) struct Pace {
     pacer: Pacer,
-    step_started: Instant,
+    /// Starts on the thread that does the work.
+    step: Option<StepMeter>,
     limits: watch::Receiver<Limits>,
     bytes_per_second: u64,
     /// Start of the current limit. `bytes` counts from here.
@@ -171,14 +172,14 @@ impl Pace {
             bytes: 0,
             stop,
             pacer: pacer.clone(),
-            step_started: Instant::now(),
+            step: None,
         }
     }
 
     pub(super) fn did(&mut self, bytes: u64) -> ControlFlow<()> {
-        std::thread::sleep(
-            self.pacer.pause_after(Priority::Maintenance, self.step_started.elapsed()),
-        );
+        if let Some(step) = self.step.take() {
+            std::thread::sleep(self.pacer.pause_after(Priority::Maintenance, step.finish()));
+        }
         self.bytes += bytes;
         while !self.stop.is_cancelled() {
             if self.limits.has_changed().unwrap_or(false) {
@@ -186,7 +187,7 @@ impl Pace {
             }
             let ahead = self.allowed_at().saturating_sub(self.begun.elapsed());
             if ahead.is_zero() {
-                self.step_started = Instant::now();
+                self.step = Some(StepMeter::start());
                 return ControlFlow::Continue(());
             }
             std::thread::sleep(ahead.min(MAX_PAUSE));

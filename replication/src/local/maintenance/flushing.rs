@@ -115,7 +115,7 @@ async fn write_points(context: &Context, partitions: &[Arc<Partition>], is_overd
     let write = move || write_recovery_points(&Vec::from_iter(logs.iter().map(Arc::as_ref)));
     let written = match is_overdue {
         true => blocking(write).await,
-        false => context.pacer(&partitions[0]).run(Priority::Maintenance, write).await,
+        false => context.pacer(&partitions[0]).run(Priority::Housekeeping, write).await,
     };
     for partition in partitions {
         if let Some(reason) = partition.log().and_then(|log| log.offline_reason()) {

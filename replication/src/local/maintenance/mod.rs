@@ -136,7 +136,7 @@ async fn retain(context: &Context, partition: Arc<Partition>, log: Arc<Log>) {
     let (held, pacer) = (held(context, partition.id), context.pacer(&partition));
     let mut pace = Pace::new(context.limits.subscribe(), context.stop.clone(), pacer);
     let retained = pacer
-        .run(Priority::Maintenance, {
+        .run(Priority::Housekeeping, {
             let log = Arc::clone(&log);
             move || match eviction {
                 Some((retention, uploaded)) => evict(&log, retention, now_ms, up_to.min(uploaded)),

@@ -6,10 +6,10 @@
 use crate::flow::{CATCH_UP_TURN_BYTES, PIECE_BYTES, Traffic, is_whole};
 use crate::local::serve::outgoing::{Queues, Responses, answer};
 use crate::local::serve::read;
-use crate::local::state::pacer::timed;
+use crate::local::state::pacer::metered;
 use crate::local::state::session::{Read, Session, Turn};
 use crate::local::state::throttle::Traffics;
-use crate::pacing::Priority;
+use crate::pacing::{Priority, STEP_BYTES};
 use ottla_host::blocking;
 use ottla_proto::internal::v1::Piece;
 use ottla_proto::internal::v1::replicate_response::Message as Body;
@@ -52,9 +52,13 @@ async fn from_disk(
             None => None,
         };
         let reader = Arc::clone(session);
-        let limit = if admitted.is_some() { CATCH_UP_TURN_BYTES } else { TURN_BYTES };
-        let (reads, took) =
-            match blocking(move || timed(|| read_turns(&reader, traffic, limit))).await {
+        let limit = match traffic {
+            _ if admitted.is_some() => CATCH_UP_TURN_BYTES,
+            Traffic::Moving => STEP_BYTES,
+            _ => TURN_BYTES,
+        };
+        let (reads, step) =
+            match blocking(move || metered(|| read_turns(&reader, traffic, limit))).await {
                 Ok(reads) => reads,
                 Err(lost) => {
                     tracing::error!(error = %lost, "failed to read records for a follower");
@@ -96,7 +100,7 @@ async fn from_disk(
             .filter(|_| traffic == Traffic::Moving)
             .and_then(|it| it.partition.directory());
         let pause = moved_from
-            .map(|directory| traffics.pacers[directory].pause_after(Priority::Maintenance, took));
+            .map(|directory| traffics.pacers[directory].pause_after(Priority::Maintenance, step));
         if let Some(pause) = pause.filter(|it| !it.is_zero()) {
             tokio::time::sleep(pause).await;
         }

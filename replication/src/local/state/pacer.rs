@@ -2,8 +2,8 @@
 
 use crate::flow::Micros;
 use crate::local::state::clock::Clock;
-use crate::pacing::{DiskLoad, Priority};
-use ottla_host::{WorkLost, blocking};
+use crate::pacing::{DiskLoad, Priority, STEP_BYTES, Step};
+use ottla_host::{WorkLost, blocking, thread_disk_bytes};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,6 +39,27 @@ pub(crate) fn timed<T>(work: impl FnOnce() -> T) -> (T, Duration) {
     (work(), started.elapsed())
 }
 
+/// Measures a step of background work, which must stay on one thread.
+pub(crate) struct StepMeter(Instant, u64);
+
+impl StepMeter {
+    pub(crate) fn start() -> Self {
+        Self(Instant::now(), thread_disk_bytes())
+    }
+
+    pub(crate) fn finish(self) -> Step {
+        Step {
+            took: self.0.elapsed().as_micros() as Micros,
+            bytes: thread_disk_bytes().saturating_sub(self.1),
+        }
+    }
+}
+
+pub(crate) fn metered<T>(work: impl FnOnce() -> T) -> (T, Step) {
+    let meter = StepMeter::start();
+    (work(), meter.finish())
+}
+
 impl Pacer {
     pub(crate) fn new(clock: Clock) -> Self {
         Self { clock, load: Arc::default() }
@@ -48,20 +69,16 @@ impl Pacer {
         self.load.lock().on_write(took.as_micros() as Micros, is_shared, self.clock.micros());
     }
 
-    pub(crate) fn is_contended(&self) -> bool {
-        self.load.lock().is_contended(self.clock.micros())
+    pub(crate) fn needs_small_steps(&self, priority: Priority) -> bool {
+        self.load.lock().needs_small_steps(priority, self.clock.micros())
     }
 
     pub(crate) fn limit_read(&self, priority: Priority, bytes: usize) -> usize {
-        self.load.lock().limit_read(priority, bytes, self.clock.micros())
+        if self.needs_small_steps(priority) { bytes.min(STEP_BYTES) } else { bytes }
     }
 
-    pub(crate) fn pause_after(&self, priority: Priority, took: Duration) -> Duration {
-        Duration::from_micros(self.load.lock().on_step(
-            priority,
-            took.as_micros() as Micros,
-            self.clock.micros(),
-        ))
+    pub(crate) fn pause_after(&self, priority: Priority, step: Step) -> Duration {
+        Duration::from_micros(self.load.lock().on_step(priority, step, self.clock.micros()))
     }
 
     /// Runs a step on a blocking thread, and pauses afterwards.
@@ -70,8 +87,8 @@ impl Pacer {
         priority: Priority,
         step: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, WorkLost> {
-        let (result, took) = blocking(|| timed(step)).await?;
-        let pause = self.pause_after(priority, took);
+        let (result, step) = blocking(|| metered(step)).await?;
+        let pause = self.pause_after(priority, step);
         if !pause.is_zero() {
             tokio::time::sleep(pause).await;
         }
@@ -80,8 +97,8 @@ impl Pacer {
 
     /// Runs a read for maintenance on this thread, and blocks for the pause. `read` gets its limit.
     pub fn read_blocking<T>(&self, max_bytes: usize, read: impl FnOnce(usize) -> T) -> T {
-        let (result, took) = timed(|| read(self.limit_read(Priority::Maintenance, max_bytes)));
-        std::thread::sleep(self.pause_after(Priority::Maintenance, took));
+        let (result, step) = metered(|| read(self.limit_read(Priority::Maintenance, max_bytes)));
+        std::thread::sleep(self.pause_after(Priority::Maintenance, step));
         result
     }
 

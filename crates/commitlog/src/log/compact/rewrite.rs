@@ -15,7 +15,7 @@ use crate::vfs::VfsFile as _;
 use bytes::Bytes;
 
 /// Bytes per write and sync. Live writes would wait behind one sync of a whole segment.
-const WRITE_CHUNK_BYTES: usize = 512 * 1024;
+const WRITE_CHUNK_BYTES: usize = 256 * 1024;
 
 /// A rewritten segment, in a file named `….cleaned`.
 pub(super) struct Rewritten {

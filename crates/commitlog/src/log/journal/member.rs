@@ -56,6 +56,12 @@ impl Log {
         self.state.read().fits_journal()
     }
 
+    /// The size of the appends that are neither synced nor journaled.
+    #[must_use]
+    pub fn unsynced_bytes(&self) -> u64 {
+        self.state.read().unsynced.bytes
+    }
+
     /// Whether [`Log::write_back`] has something to write.
     #[must_use]
     pub fn has_cached_writes(&self) -> bool {
