@@ -1,14 +1,19 @@
 """The p99 of live writes at a third of the capacity, alone and beside each kind of background work.
 
 The work has its own topic, and no segment is cached. `disk_mb_s` shows that it was running.
+`floor` is perfectly paced work: another program reads a quarter of the bandwidth in even steps.
 """
 
 import argparse
+import mmap
 import os
 import subprocess
 import tempfile
+import threading
 import time
-from contextlib import ExitStack
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 import compare
@@ -23,6 +28,7 @@ ALTER = "topic alter old --config"
 # The commands that start and end each kind of work.
 WORK = {
     "alone": ("", ""),
+    "floor": ("", ""),
     "scrub": (
         "cluster config --set scrub_bytes_per_second=1GiB --set scrub_interval_ms=1s",
         "cluster config --set scrub_bytes_per_second=0",
@@ -44,8 +50,39 @@ def evict(disk: Volume) -> None:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
+@contextmanager
+def even_reads(disks: list[Volume], bytes_per_second: float) -> Iterator[None]:
+    stop = threading.Event()
+
+    def read(disk: Volume) -> None:
+        step, due = mmap.mmap(-1, 256 << 10), time.monotonic()
+        with open(os.open(disk.device, os.O_RDONLY | os.O_DIRECT), "rb", buffering=0) as device:
+            while not stop.wait(due - time.monotonic()):
+                due = time.monotonic() + len(step) / bytes_per_second
+                os.preadv(device.fileno(), [step], 0)
+
+    with ThreadPoolExecutor() as pool:
+        readers = pool.map(read, disks)
+        try:
+            yield
+        finally:
+            stop.set()
+        list(readers)
+
+
 def transferred(disks: list[Volume]) -> float:
     return sum(read + written for read, _, written in map(Volume.totals, disks)) / len(disks)
+
+
+def settle(disks: list[Volume]) -> None:
+    """Waits until the work of the previous case has ended."""
+    for _ in range(30):
+        before = transferred(disks)
+        time.sleep(2)
+        flush(disks)
+        if transferred(disks) - before < 1e6:
+            return
+    raise SystemExit("the volumes stay busy")
 
 
 def main() -> None:
@@ -77,7 +114,7 @@ def main() -> None:
         brokers.create("live", live)
         clients.run(brokers, "live", live, 10)
         for name in args.cases:
-            flush(disks)
+            settle(disks)
             for disk in disks:
                 evict(disk)
                 disk.limit(args.mb * 10**6, args.iops)
@@ -85,7 +122,8 @@ def main() -> None:
             command = [cli.binary, *start.split()] if start else ["true"]
             before, started = transferred(disks), time.monotonic()
             with Process(command, env=cli.env, stdout=subprocess.DEVNULL) as work:
-                result = clients.run(brokers, "live", live, args.seconds)
+                with even_reads(disks if name == "floor" else [], args.mb * 1e6 / 4):
+                    result = clients.run(brokers, "live", live, args.seconds)
                 rate = (transferred(disks) - before) / (time.monotonic() - started) / 1e6
                 for disk in disks:
                     disk.limit(0, 0)
