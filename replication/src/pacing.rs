@@ -10,6 +10,7 @@
 use crate::flow::Micros;
 use ottla_commitlog::JournalUsage;
 use ottla_commitlog::vfs::Space;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 
 const SECOND: Micros = 1_000_000;
 
@@ -31,6 +32,9 @@ const MAX_DOUBLINGS: u64 = 2;
 
 /// The size of a step on a contended disk: about what a slow volume transfers in 10 ms.
 pub(crate) const STEP_BYTES: usize = 256 * 1024;
+
+/// A busy log is written to the disk in steps of one to two times this, so that no sync of it is large.
+const WRITEBACK_BYTES: u64 = 512 * 1024;
 
 /// A disk is saturated if syncs of at least this duration took half of consecutive windows.
 const SATURATED_SYNC: Micros = 150_000;
@@ -208,19 +212,22 @@ impl DiskLoad {
 }
 
 /// How many steps of a checkpoint must run now, so that it ends when the active file is three
-/// quarters full.
+/// quarters full. Concurrent steps delay live writes, so a late checkpoint first lets that file grow.
 pub(crate) fn due_checkpoint_steps(usage: JournalUsage, progress: f64) -> usize {
-    match usage.fill / 0.75 - progress {
-        ..=0.0 => 0,
-        ..=0.25 => 1,
-        _ => 8,
-    }
+    let lag = |fill: f64| fill / 0.75 - progress;
+    if lag(usage.fill_of_limit) > 0.25 { 8 } else { usize::from(lag(usage.fill) > 0.0) }
 }
 
 /// Whether commits must wait for the checkpoint's next step. That slows them evenly, whereas a full
 /// journal would make every log sync its own segment.
 pub(crate) fn outruns_checkpoint(usage: JournalUsage, progress: f64) -> bool {
     usage.needs_checkpoint && usage.fill_of_limit > 0.5 + 0.4 * progress
+}
+
+/// Each log has its own threshold, because evenly loaded logs would all reach a common one together.
+pub(crate) fn is_writeback_due(log: impl Hash, dirty_bytes: u64) -> bool {
+    let spread = || BuildHasherDefault::<DefaultHasher>::new().hash_one(log) % WRITEBACK_BYTES;
+    dirty_bytes.checked_sub(WRITEBACK_BYTES).is_some_and(|excess| excess >= spread())
 }
 
 /// The limit of a journal. `volume_users`: the number of journals on its volume, if it has one.
@@ -383,6 +390,21 @@ mod tests {
                 expected
             );
         }
+    }
+
+    #[test]
+    fn a_late_checkpoint_does_not_hurry_while_the_journal_can_grow() {
+        let usage =
+            JournalUsage { fill: 2.0, fill_of_limit: 0.25, needs_checkpoint: true, file_bytes: 0 };
+        assert_eq!(due_checkpoint_steps(usage, 0.5), 1);
+    }
+
+    #[test]
+    fn evenly_loaded_logs_are_written_back_at_different_times() {
+        let due = |halves| {
+            (0..1000).filter(|log| is_writeback_due(log, halves * WRITEBACK_BYTES / 2)).count()
+        };
+        assert!(matches!([1, 3, 4].map(due), [0, 400..600, 1000]));
     }
 
     #[test]

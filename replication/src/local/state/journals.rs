@@ -6,7 +6,7 @@
 use crate::local::state::batch_queue::BatchQueue;
 use crate::local::state::pacer::{DiskActivity, Pacer, timed};
 use crate::local::state::partition::{Message, Partition};
-use crate::pacing::{due_checkpoint_steps, outruns_checkpoint};
+use crate::pacing::{due_checkpoint_steps, is_writeback_due, outruns_checkpoint};
 use futures::future::join_all;
 use ottla_commitlog::{Commit, Journal, JournalUsage, Log, LogError};
 use ottla_host::blocking;
@@ -29,9 +29,6 @@ const STEP_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A checkpoint that hangs on one segment must not stop the other logs.
 const MAX_COMMIT_DELAY: Duration = Duration::from_millis(500);
-
-/// A busy log is written to the disk in steps of this size, so that no sync of it is large.
-const WRITEBACK_BYTES: u64 = 512 * 1024;
 
 /// The journal of each data directory, replayed before the first log there is opened.
 pub(crate) struct Journals(Vec<OnceCell<Result<Arc<GroupCommit>, String>>>);
@@ -169,7 +166,8 @@ impl GroupCommit {
     }
 
     fn start_writeback(self: &Arc<Self>, mut partitions: Vec<Arc<Partition>>) {
-        partitions.retain(|it| it.log().is_some_and(|log| log.dirty_bytes() >= WRITEBACK_BYTES));
+        partitions
+            .retain(|it| it.log().is_some_and(|log| is_writeback_due(it.id, log.dirty_bytes())));
         if !partitions.is_empty() && !self.is_writing_back.swap(true, Ordering::AcqRel) {
             let this = Arc::clone(self);
             self.tasks.spawn(async move {
