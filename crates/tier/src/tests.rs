@@ -246,3 +246,15 @@ fn an_older_manifest_counts_only_up_to_the_next_truncation() {
     assert_eq!([5, 15, 25, 51, 52].map(|it| log.shared_with(it)), [100, 100, 300, 500, 999]);
     assert_eq!(log.ending_at(250).shared_with(45), 250);
 }
+
+#[test]
+fn small_reads_are_joined_into_a_block_within_its_limit() {
+    let size = batch(0).len();
+    for (limit, step, expected) in
+        [(3 * size, size, 3), (3 * size - 1, 1, 2), (1, 1, 1), (9 * size, size, 5)]
+    {
+        let read = |from, _| Ok::<_, ()>((if from < 5 { batch(from) } else { Bytes::new() }, step));
+        let block = crate::core::object::read_block(0, limit, read).unwrap();
+        assert_eq!(block, Vec::from_iter((0..expected).flat_map(batch)));
+    }
+}

@@ -151,3 +151,23 @@ pub(crate) fn max_time(block: &Bytes, offsets: &Range<Offset>) -> Option<i64> {
     };
     batch_headers(block).flatten().filter_map(of_batch).max()
 }
+
+/// Joins the small reads of a busy disk, because each block later costs a request to the store.
+/// `read` also returns the limit that it has applied.
+pub(crate) fn read_block<E>(
+    mut from: Offset,
+    mut left: usize,
+    read: impl Fn(Offset, usize) -> Result<(Bytes, usize), E>,
+) -> Result<Bytes, E> {
+    let mut parts = Vec::new();
+    while left > 0 {
+        let (batches, step) = read(from, left)?;
+        let last = batch_headers(&batches).flatten().last();
+        let Some((last, _)) = last.filter(|_| parts.is_empty() || batches.len() <= left) else {
+            break;
+        };
+        (from, left) = (last.next_offset(), left.saturating_sub(step.max(batches.len())));
+        parts.push(batches);
+    }
+    Ok(if parts.len() == 1 { parts.remove(0) } else { parts.concat().into() })
+}

@@ -6,7 +6,7 @@ use crate::bucket::unavailable;
 use crate::core::encode;
 use crate::core::manifest::{Entry, Manifest};
 use crate::core::names::{self, Kind};
-use crate::core::object::{BLOCK_BYTES, ObjectBuilder};
+use crate::core::object::{BLOCK_BYTES, ObjectBuilder, read_block};
 use ottla_commitlog::{Log, LogError};
 use ottla_host::blocking;
 use ottla_metadata::records::{BucketClaim, ObjectId, RemoteLog};
@@ -145,8 +145,9 @@ fn build(
         if builder.until >= end || builder.bytes >= limit {
             break;
         }
-        let read = |max_bytes| log.read(builder.until, end, max_bytes);
-        let batches = pacer.read_blocking(BLOCK_BYTES.min(limit as usize), read)?;
+        let batches = read_block(builder.until, BLOCK_BYTES.min(limit as usize), |from, left| {
+            pacer.read_blocking(left, |step| log.read(from, end, step).map(|it| (it, step)))
+        })?;
         if batches.is_empty() {
             break;
         }
