@@ -89,7 +89,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="bench/volumes/run background", description=__doc__)
     parser.add_argument("--mb", type=int, default=25, help="bandwidth of a volume, in MB/s")
     parser.add_argument("--iops", type=int, default=600)
-    parser.add_argument("--seconds", type=int, default=20)
+    parser.add_argument("--seconds", type=int, default=40)
     parser.add_argument("--cases", nargs="+", choices=WORK, default=list(WORK))
     args = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder, ExitStack() as stack:
@@ -108,7 +108,7 @@ def main() -> None:
         stack.callback(clients.jvm.kill)
         shape = ("--partitions=12", "--replication-factor=2", "--config=segment.bytes=16MiB")
         cli("topic", "create", "old", *shape)
-        clients.run(brokers, "old", compare.Case("java", 12, 1, 40_000), args.seconds)
+        clients.run(brokers, "old", compare.Case("java", 12, 1, 40_000), args.seconds // 2)
         # Small batches are written twice, so the capacity is half of the bandwidth.
         live = compare.Case("java", 100, 3, round(args.mb * 1e6 / 2 / 3 / compare.RECORD_BYTES))
         brokers.create("live", live)

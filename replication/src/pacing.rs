@@ -108,8 +108,7 @@ impl Schedule {
         let is_bulk = probe.bytes >= u64::from(PROBE_STEPS) * STEP_BYTES as u64 / 2;
         if is_valid && is_bulk && probe.slow_steps == PROBE_STEPS {
             // If all steps were slow, they have paid for themselves, and the rate stays.
-            let allowed =
-                (2 * probe.slow_bytes).saturating_sub(probe.bytes).max(probe.bytes * 2 / 5);
+            let allowed = (2 * probe.slow_bytes).saturating_sub(probe.bytes).max(probe.bytes / 3);
             self.rate = ((allowed * SECOND).div_ceil(elapsed), now + PROBE_LIFETIME);
         }
         if !is_valid || probe.slow_steps == PROBE_STEPS {
@@ -282,7 +281,7 @@ mod tests {
     #[test]
     fn burst_credit_does_not_let_work_fill_a_volume_and_probes_do_not_starve_it() {
         assert_eq!(shares(0, &[0; 4]), [25; 4]);
-        assert_eq!(shares(30_000, &[0; 4]), [40; 4]);
+        assert_eq!(shares(30_000, &[0; 4]), [33; 4]);
     }
 
     #[test]
