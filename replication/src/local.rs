@@ -116,6 +116,8 @@ pub(crate) struct Context {
     pub(crate) old_watermarks: Mutex<HashMap<PartitionId, Watermark>>,
     /// Notified when a replica has lost its leader.
     pub(crate) leaderless: Notify,
+    /// A suspect replica has joined the ISR.
+    pub(crate) rejoined: Notify,
     pub(crate) integrity: Mutex<Integrity>,
     pub(crate) stalls: Mutex<Stalls>,
     pub(crate) opening: Opening,

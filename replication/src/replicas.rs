@@ -144,6 +144,7 @@ impl Replicas {
             proposals: Default::default(),
             offline: Arc::default(),
             leaderless: Default::default(),
+            rejoined: Default::default(),
             integrity: Default::default(),
             stalls: Default::default(),
             stop: CancellationToken::new(),

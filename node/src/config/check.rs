@@ -21,6 +21,16 @@ impl NodeConfig {
                 return invalid(option, message);
             }
         }
+        for (_, dir) in self.named_dirs() {
+            for logs in ["partitions", "set-aside"].map(|name| dir.join(name)) {
+                if self.journal_dir.as_ref().is_some_and(|it| it.starts_with(&logs)) {
+                    return invalid(
+                        "journal_dir",
+                        format!("{} is reserved for logs", logs.display()),
+                    );
+                }
+            }
+        }
         let id = &self.cluster_id;
         let plain = id.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-');
         if id.is_empty() || id.len() > MAX_CLUSTER_ID_LEN || !plain {

@@ -44,7 +44,7 @@ const EXAMPLES: [(&str, &str); 36] = [
     ("console", "true"),
     ("console_hosts", "[\"tools.example.net\"]"),
     ("console_writes", "true"),
-    ("journal_dir", "\"/var/lib/ottla/journal\""),
+    ("journal_dir", "\"/journal-disk/ottla\""),
     ("extra_data_dirs", "[\"/disk2/ottla\", \"/disk3/ottla\"]"),
     ("http_listener", "\"external\""),
     ("kafka_advertise", "\"ottla-1.example.net:9092\""),

@@ -112,6 +112,7 @@ fn a_wrong_value_is_told_with_its_option_and_its_line() {
         ("log_level = \"warning\"", "log_level"),
         ("log_level = \"\"", "log_level"),
         ("data_dir = \"~/ottla\"", "data_dir"),
+        ("journal_dir = \"d/set-aside/j\"", "journal_dir"),
         ("voters = { 1 = \"a:1\", 2 = \"a:1\" }", "voters"),
         ("voters = { 1 = \"a:0\" }", "voters"),
         ("log_levl = \"warn\"", "log_levl"),

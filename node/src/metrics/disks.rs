@@ -72,7 +72,7 @@ pub(super) fn encode(to: &mut Encoder<'_>, disks: &[DiskStatus]) -> fmt::Result 
         activity().map(|(label, it)| (label, it.checkpoints)),
     )?;
     to.counters(
-        ("journal_bypasses", "Syncs of a segment because the journal was full", None),
+        ("journal_bypasses", "Syncs of a segment because the journal or its volume was full", None),
         activity().map(|(label, it)| (label, it.bypasses)),
     )
 }

@@ -70,7 +70,13 @@ pub(crate) fn report(context: &Context) -> Integrity {
             add(format!("keeps committed records from offset {from} that its leader lacks"));
         }
         if log.has_lost_tail() && status.leader.is_none() && !status.was_in_sync {
-            add("may have lost records, and waits for a complete replica or for `ottla cluster accept-loss`".to_owned());
+            let hint = context.journal_dir.as_ref().map(|dir| {
+                format!("; first check that the journal volume {} is mounted", dir.display())
+            });
+            add(format!(
+                "may have lost records, and waits for a complete replica or for `ottla cluster accept-loss`{}",
+                hint.unwrap_or_default()
+            ));
         } else if log.is_suspect() && !status.was_in_sync {
             add("may have lost records, and waits for the other replicas".to_owned());
         } else if log.is_suspect() && !log.has_lost_producers() {

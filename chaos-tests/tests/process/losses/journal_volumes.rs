@@ -59,6 +59,8 @@ async fn a_single_node_waits_without_its_volume_and_gets_its_records_back() -> a
     start(&mut cluster, &[1])?;
     until_condition(&cluster, "NO_LEADER", TOPIC).await?;
     wait_until("the loss is listed", async || {
+        let health = client(&cluster).await?.admin().cluster_health().await?;
+        ensure!(format!("{:?}", health.integrity).contains("check that the journal volume"));
         ensure!(cluster.operate(&["accept-loss"])?["pending"][0]["start_offset"] == 1);
         Ok(())
     })

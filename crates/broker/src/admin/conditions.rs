@@ -110,6 +110,7 @@ fn of_disk(disk: &DiskStatus) -> impl Iterator<Item = HealthCondition> {
         }
         _ => Some(DISK_FULL.with(format!("{name} has too little free space: {free} bytes"))),
     };
+    let name = name + if disk.activity.has_journal_volume { " or its `journal_dir`" } else { "" };
     let stall = match disk.responsiveness {
         DiskState::Responsive | DiskState::Lagging => disk.activity.is_saturated.then(|| {
             DISK_SATURATED.with(format!("{name} is saturated: writes queue for its disk"))

@@ -79,6 +79,10 @@ fn text(
             "transactions that were open at these offsets may be aborted, even committed ones"
                 .to_owned(),
         );
+        lines.push(
+            "if a node started without its journal volume, first stop it and mount that volume"
+                .to_owned(),
+        );
         lines.push("run this command with --yes to give these records up".to_owned());
     } else if accepted.is_empty() {
         lines.push("no partition with a running replica waits for lost records".to_owned());

@@ -47,11 +47,14 @@ impl Actor {
     }
 
     pub(super) fn publish_status(&mut self, status: ReplicaStatus) {
-        self.published = status;
+        let before = std::mem::replace(&mut self.published, status);
         if self.failure.is_some() {
             return;
         }
         self.partition.published.set_running(status, self.replica.isr());
+        if status.was_in_sync && !before.was_in_sync && self.log.is_suspect() {
+            self.context.rejoined.notify_one();
+        }
         if status.leader.is_none() {
             self.context.leaderless.notify_one();
         }

@@ -106,7 +106,8 @@ pub(super) async fn run(context: &Context) {
 /// Removes the marks of suspect replicas that are in sync again. A crash before that makes them suspect
 /// once more, so this does not wait for the repairs of segments.
 pub(super) async fn clear_suspicions(context: &Context) {
-    while pause(context, Instant::now(), |_| CHECK_INTERVAL).await {
+    let next = || tokio::time::timeout(CHECK_INTERVAL, context.rejoined.notified());
+    while context.stop.run_until_cancelled(next()).await.is_some() {
         for partition in context.all_partitions() {
             if let Some(log) = partition.log().filter(|log| log.is_suspect())
                 && partition.status().is_some_and(|status| status.was_in_sync)

@@ -68,11 +68,20 @@ async fn write_caches(context: &Context, directory: usize) {
 
 async fn update_link(context: &Context, directory: usize) {
     while context.journal_dir.is_some() && pause(context, Instant::now(), |_| LINK_INTERVAL).await {
-        if let Some(journal) = context.journals.get(directory).map(|it| Arc::clone(&it.journal))
-            && let Ok(Err(error)) = blocking(move || journal.update_link()).await
-        {
-            tracing::warn!(%error, "failed to record the position of the journal volume");
-        }
+        let Some(commits) = context.journals.get(directory) else { continue };
+        let (journal, shared) = (Arc::clone(&commits.journal), Arc::clone(&context.shared));
+        let update = move || {
+            if let Err(error) = journal.update_link() {
+                tracing::warn!(%error, "failed to record the position of the journal volume");
+            }
+            // Open files keep taking writes after they were deleted.
+            if let Some(dir) = journal.volume()
+                && let Err(error) = shared.vfs().list(dir)
+            {
+                tracing::error!(dir = %dir.display(), %error, "cannot list the journal: restart the node cleanly");
+            }
+        };
+        drop(blocking(update).await);
     }
 }
 

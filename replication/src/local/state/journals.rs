@@ -111,6 +111,7 @@ impl GroupCommit {
             journal_bytes: self.usage.borrow().file_bytes,
             checkpoints: self.checkpoints.load(Ordering::Relaxed),
             bypasses: self.bypasses.load(Ordering::Relaxed),
+            has_journal_volume: self.journal.volume().is_some(),
             ..self.pacer.activity()
         }
     }
@@ -130,7 +131,7 @@ impl GroupCommit {
         while let Some(batch) = self.queue.next_batch(MAX_LOGS_PER_COMMIT).await {
             let (logs, partitions): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
             let journal = Arc::clone(&self.journal);
-            let Ok((Commit { synced, usage }, took)) =
+            let Ok((Commit { synced, usage, is_full }, took)) =
                 blocking(move || timed(|| journal.commit(&logs))).await
             else {
                 partitions
@@ -141,8 +142,17 @@ impl GroupCommit {
             self.pacer.on_write(took, self.journal.volume().is_none());
             self.on_usage(usage);
             for (synced, partition) in synced.into_iter().zip(&partitions) {
-                if synced.is_none() && usage.fill_of_limit >= 1.0 {
-                    self.bypasses.fetch_add(1, Ordering::Relaxed);
+                if synced.is_none() && is_full {
+                    let total = self.bypasses.fetch_add(1, Ordering::Relaxed) + 1;
+                    if total.is_power_of_two() {
+                        let volume =
+                            self.journal.volume().map(|it| tracing::field::display(it.display()));
+                        tracing::warn!(
+                            volume,
+                            total,
+                            "the journal or its volume is full: logs sync their own segments"
+                        );
+                    }
                 }
                 partition.send(Message::Committed(
                     synced.map(|it| it.map_err(|error| error.to_string())),

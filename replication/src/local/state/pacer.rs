@@ -25,6 +25,8 @@ pub struct DiskActivity {
     pub busy: Duration,
     /// The time for which background work has paused.
     pub paused: Duration,
+    /// Whether writes also wait for another volume.
+    pub has_journal_volume: bool,
     /// The size of the journal's files.
     pub journal_bytes: u64,
     /// Completed checkpoints of the journal.

@@ -89,6 +89,8 @@ struct State {
     max_file_bytes: u64,
     /// A full disk has prevented the link to the volume, so logs sync their own segments.
     is_detached: bool,
+    /// The last write found the disk full.
+    lacks_space: bool,
     /// Of the next frame.
     sequence: u64,
     /// The log that the last frame forgot. The next frame repeats that, in case this one is damaged.
@@ -110,6 +112,8 @@ pub struct Commit {
     /// For each log, the offset below which it is durable. `None`: call [`Log::sync`] instead.
     pub synced: Vec<Option<Result<Offset, LogError>>>,
     pub usage: JournalUsage,
+    /// The journal has reached its limit, or its disk has no free space.
+    pub is_full: bool,
 }
 
 impl Journal {
@@ -136,6 +140,7 @@ impl Journal {
             previous,
             max_file_bytes: bytes / 2,
             is_detached: false,
+            lacks_space: false,
             sequence,
             forgotten: None,
             failure: None,
@@ -252,7 +257,12 @@ impl Journal {
         while synced.len() < logs.len() {
             synced.extend(self.commit_frame(&mut state, &logs[synced.len()..]));
         }
-        Commit { synced, usage: state.usage() }
+        let usage = state.usage();
+        Commit {
+            synced,
+            usage,
+            is_full: state.lacks_space || state.is_detached || usage.fill_of_limit >= 1.0,
+        }
     }
 
     /// Commits the first logs that fit in a frame.
@@ -303,6 +313,7 @@ impl Journal {
         let frame = frame.finish(state.sequence);
         let written =
             state.active.append(&self.shared, &frame, state.sequence, state.max_file_bytes);
+        state.lacks_space = matches!(written, Err(LogError::DiskFull { .. }));
         state.note_failure(written)?;
         state.sequence += 1;
         state.forgotten = None;

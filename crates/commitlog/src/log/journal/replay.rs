@@ -57,7 +57,12 @@ pub(super) fn replay(
         restore_epochs(vfs, &path, epochs).map_err(|error| LogError::io("write", &path, error))?;
     }
     let link = Link::read(vfs, dir)?;
-    if let (Link::To(path, _), Some(replayed)) = (&link, &contents.sequences) {
+    let location = volume::locate(vfs, dir, &link, volume);
+    if Some(location) != volume && link.is_copied(vfs, dir) {
+        tracing::info!(path = %location.display(), "replayed the journal of the original data directory, and left it unchanged");
+        return volume::remove_link(vfs, dir);
+    }
+    if let (Link::To { volume: path, .. }, Some(replayed)) = (&link, &contents.sequences) {
         volume::release_link(vfs, dir, path, replayed.end)?;
     }
     // The older file first: alone, it would lack the records that cancel some of its own.

@@ -449,6 +449,35 @@ fn a_volume_may_move_after_a_kill_and_be_replaced_after_a_clean_stop()
 }
 
 #[test]
+fn a_copy_of_the_data_directory_leaves_the_volume_to_the_original()
+-> Result<(), Box<dyn std::error::Error>> {
+    let (vfs, copy) = (SimVfs::new(), Path::new("/copy"));
+    let _killed = with_volume(&vfs);
+    vfs.close_all();
+    let link = crate::checkpoint::read_plain(&vfs, &Path::new(DIR).join(volume::LINK_FILE))?;
+    crate::vfs::create_dir_durably(&vfs, copy)?;
+    vfs.create(&copy.join(volume::LINK_FILE))?.write_all_at(0, &[&link.expect("exists")])?;
+    replay::replay(&vfs, copy, None, 0)?;
+    let original = log(&try_open(&vfs, LARGE, Some("/volume"))?, 0);
+    assert!(!original.is_suspect() && contents(&original) == ["a", "new", "last"]);
+    Ok(())
+}
+
+#[test]
+fn a_commit_reports_a_full_volume() -> Result<(), LogError> {
+    let vfs = SimVfs::new();
+    let (journal, log, _) = with_volume(&vfs);
+    assert!(!journal.commit(&[]).is_full);
+    vfs.fill();
+    log.truncate_to(1)?;
+    assert!(journal.commit(&[]).is_full);
+    vfs.heal();
+    journal.update_link()?;
+    assert!(!journal.commit(&[]).is_full);
+    Ok(())
+}
+
+#[test]
 fn a_truncation_on_full_disks_detaches_the_volume_until_there_is_space() -> Result<(), LogError> {
     let vfs = SimVfs::new();
     let (journal, killed, _) = with_volume(&vfs);

@@ -19,15 +19,22 @@ pub(super) const LINK_FILE: &str = "journal-volume";
 pub(super) enum Link {
     Absent,
     Corrupt,
-    /// The journal's directory, and the sequences that it must have.
-    To(PathBuf, Range<u64>),
+    To {
+        /// The journal's directory.
+        volume: PathBuf,
+        /// The sequences that it must have.
+        needed: Range<u64>,
+        /// The data directory that wrote the link.
+        owner: Option<PathBuf>,
+    },
 }
 
 impl Link {
     pub(super) fn read(vfs: &dyn Vfs, dir: &Path) -> Result<Self, LogError> {
         let decode = |mut bytes: &[u8]| {
             let needed = bytes.try_get_u64().ok()?..bytes.try_get_u64().ok()?;
-            Some(Self::To(OsStr::from_bytes(bytes).into(), needed))
+            let mut paths = bytes.split(|byte| *byte == 0).map(|it| OsStr::from_bytes(it).into());
+            Some(Self::To { volume: paths.next()?, needed, owner: paths.next() })
         };
         match checkpoint::read(vfs, &dir.join(LINK_FILE)) {
             Ok(None) => Ok(Self::Absent),
@@ -36,17 +43,23 @@ impl Link {
         }
     }
 
+    /// Whether `dir` is a copy of a data directory that still depends on the journal.
+    pub(super) fn is_copied(&self, vfs: &dyn Vfs, dir: &Path) -> bool {
+        matches!(self, Self::To { owner: Some(owner), .. }
+            if owner != dir && !matches!(Self::read(vfs, owner), Ok(Self::Absent)))
+    }
+
     /// Whether a journal with the sequences `found` is the one that the data directory last used.
     pub(super) fn is_satisfied_by(&self, found: Option<&Range<u64>>, is_on_volume: bool) -> bool {
         match (self, found) {
             (Self::Absent, found) => !is_on_volume || found.is_none(),
             (Self::Corrupt, _) => false,
-            (Self::To(_, needed), None) => needed.is_empty(),
+            (Self::To { needed, .. }, None) => needed.is_empty(),
             // A crash while the journal was emptied, or after its first frame.
-            (Self::To(_, needed), Some(found)) if needed.is_empty() => {
+            (Self::To { needed, .. }, Some(found)) if needed.is_empty() => {
                 found.end.wrapping_sub(needed.end) <= 1
             }
-            (Self::To(_, needed), Some(found)) => {
+            (Self::To { needed, .. }, Some(found)) => {
                 found.start <= needed.start && needed.end <= found.end
             }
         }
@@ -59,8 +72,13 @@ pub(super) fn write_link(
     volume: &Path,
     needed: &Range<u64>,
 ) -> Result<(), LogError> {
-    let bytes =
-        [&needed.start.to_be_bytes(), &needed.end.to_be_bytes(), volume.as_os_str().as_bytes()];
+    let bytes = [
+        &needed.start.to_be_bytes(),
+        &needed.end.to_be_bytes(),
+        volume.as_os_str().as_bytes(),
+        &[0],
+        dir.as_os_str().as_bytes(),
+    ];
     let path = dir.join(LINK_FILE);
     checkpoint::write_atomically(vfs, &path, &bytes.concat())
         .map_err(|error| LogError::io("write", &path, error))
@@ -106,7 +124,7 @@ pub(super) fn locate<'a>(
         })
     };
     match link {
-        Link::To(recorded, _) => configured.filter(is_used).unwrap_or(recorded),
+        Link::To { volume, .. } => configured.filter(is_used).unwrap_or(volume),
         Link::Absent | Link::Corrupt => configured.filter(|_| !is_used(&dir)).unwrap_or(dir),
     }
 }
