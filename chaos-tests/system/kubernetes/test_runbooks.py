@@ -25,6 +25,18 @@ def test_volumes_are_enlarged_and_replaced(site):
         assert sizes == ["200Gi"] * 3
 
 
+def test_journal_volumes_are_added_and_outlast_a_data_volume(site):
+    site.follow("Install")
+    with under_load(site):
+        site.follow("Add journal volumes")
+        site.wait_healthy()
+        for pod in site.get("pods"):
+            claim = {"claimName": f"journal-{pod['metadata']['name']}"}
+            assert {"name": "journal", "persistentVolumeClaim": claim} in pod["spec"]["volumes"]
+        site.follow("Replace a volume")
+        site.wait_healthy()
+
+
 def test_one_volume_recovers_a_secured_cluster(site):
     site.follow("Security and monitoring")
     site.follow("Install")
