@@ -347,8 +347,14 @@ impl Actor {
         // A move keeps its syncs small. The leader slows down, because the credit returns late.
         let is_paced = self.is_moving()
             && self.context.pacer(&self.partition).needs_small_steps(Priority::Maintenance);
-        let yields = is_paced && (self.sync_wanted || self.syncing.is_some());
-        if is_paced && !yields {
+        while self.running.is_none() && self.blocked_until.is_none() {
+            // A copy may complete within this loop.
+            if is_paced {
+                if self.sync_wanted || self.syncing.is_some() {
+                    break;
+                }
+                self.ops.split_copies(STEP_BYTES);
+            }
             self.ops.split_copies(STEP_BYTES);
         }
         while self.running.is_none() && self.blocked_until.is_none() && !yields {
