@@ -41,7 +41,7 @@ class Volume(NamedTuple):
         (self.block / dirty).write_text(str(4 * bytes_per_second or 100))
 
     def totals(self) -> tuple[int, int, int]:
-        """Bytes read, writes, and bytes written."""
+        """Bytes read, writes (with flushes, which are not limited), and bytes written."""
         fields = list(map(int, (self.block / "stat").read_text().split()))
         return fields[2] * 512, fields[4], fields[6] * 512
 
