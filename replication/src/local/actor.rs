@@ -355,9 +355,6 @@ impl Actor {
                 }
                 self.ops.split_copies(STEP_BYTES);
             }
-            self.ops.split_copies(STEP_BYTES);
-        }
-        while self.running.is_none() && self.blocked_until.is_none() && !yields {
             match self.ops.next(
                 self.replica.stage(),
                 self.syncing.is_some(),
