@@ -104,6 +104,47 @@ impl Admin {
         Ok(all)
     }
 
+    /// Starts a rebalance or a change of replication factor, and returns its plan.
+    ///
+    /// # Errors
+    ///
+    /// Fails with `INVALID_REPLICA_ASSIGNMENT` if the necessary copies do not fit.
+    pub async fn start_moves(
+        &self,
+        goal: v1::start_moves_request::Goal,
+        validate_only: bool,
+    ) -> Result<v1::StartMovesResponse, ClientError> {
+        let request =
+            v1::StartMovesRequest { goal: Some(goal), validate_only, request_id: request_id() };
+        let call = async |to: Connection, request| to.cluster().start_moves(request).await;
+        self.ask("starting moves", Asked::ToChange, request, call).await
+    }
+
+    /// Returns the autopilot's settings, and the moves that are running, planned or blocked.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no controller responds.
+    pub async fn describe_autopilot(&self) -> Result<v1::DescribeAutopilotResponse, ClientError> {
+        let call = async |to: Connection, request| to.cluster().describe_autopilot(request).await;
+        self.ask("describing the autopilot", Asked::ToTell, v1::DescribeAutopilotRequest {}, call)
+            .await
+    }
+
+    /// Changes the autopilot's settings.
+    ///
+    /// # Errors
+    ///
+    /// Fails with an error such as `FEATURE_LEVEL_TOO_LOW`. A rejected request changes nothing.
+    pub async fn alter_autopilot(
+        &self,
+        request: v1::AlterAutopilotRequest,
+    ) -> Result<(), ClientError> {
+        let request = v1::AlterAutopilotRequest { request_id: request_id(), ..request };
+        let call = async |to: Connection, request| to.cluster().alter_autopilot(request).await;
+        self.ask("changing the autopilot", Asked::ToChange, request, call).await.map(drop)
+    }
+
     async fn reassignments_of(
         &self,
         leader: &HostPort,
@@ -124,6 +165,7 @@ fn fill_in(all: &mut [v1::Reassignment], view: Vec<v1::Reassignment>) {
         };
         if let Some(seen) = view.iter().find(same) {
             known.progress.clone_from(&seen.progress);
+            known.limit_bytes_per_second = seen.limit_bytes_per_second;
         }
     }
 }

@@ -276,6 +276,22 @@ groups:
           summary: "{{ $labels.instance }} has a disk that limits writes"
           runbook: docs/runbooks.md#ottladisksaturated
 
+      - alert: OttlaMovesBlocked
+        expr: sum(ottla_health_conditions{alert="OttlaMovesBlocked"}) > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "replicas cannot be rebuilt or moved without more nodes or disk space"
+          runbook: docs/runbooks.md#ottlamovesblocked
+
+      - alert: OttlaMovesUnfinished
+        expr: sum(ottla_health_conditions{alert="OttlaMovesUnfinished"}) > 0
+        for: 24h
+        labels: {severity: warn}
+        annotations:
+          summary: "replicas have been moving for a day"
+          runbook: docs/runbooks.md#ottlamovesunfinished
+
       - alert: OttlaCommitsStalled
         expr: sum by (instance) (ottla_health_conditions{alert="OttlaCommitsStalled"}) > 0
         for: 1m

@@ -429,6 +429,29 @@ tests:
               summary: "Partitions have lost records in the last 30 days"
               runbook: docs/runbooks.md#ottladatalost
 
+  - name: moves are blocked or unfinished
+    interval: 1m
+    input_series:
+      - {series: 'ottla_health_conditions{instance="n", alert="OttlaMovesBlocked"}', values: '1x10'}
+      - {series: 'ottla_health_conditions{instance="n", alert="OttlaMovesUnfinished"}', values: '1x1500'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: OttlaMovesBlocked, exp_alerts: []}
+      - eval_time: 6m
+        alertname: OttlaMovesBlocked
+        exp_alerts:
+          - exp_labels: {severity: page}
+            exp_annotations:
+              summary: "replicas cannot be rebuilt or moved without more nodes or disk space"
+              runbook: docs/runbooks.md#ottlamovesblocked
+      - {eval_time: 23h, alertname: OttlaMovesUnfinished, exp_alerts: []}
+      - eval_time: 1450m
+        alertname: OttlaMovesUnfinished
+        exp_alerts:
+          - exp_labels: {severity: warn}
+            exp_annotations:
+              summary: "replicas have been moving for a day"
+              runbook: docs/runbooks.md#ottlamovesunfinished
+
   - name: nodes report health conditions
     interval: 1m
     input_series:

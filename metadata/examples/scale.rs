@@ -6,13 +6,16 @@
 #![expect(clippy::print_stdout, reason = "it prints a report")]
 
 use ottla_metadata::controller::{
-    Command, Controller, ControllerOptions, CreateTopic, Heartbeat, RegisterBroker, RemoteCommand,
+    Command, Controller, ControllerOptions, CreateTopic, Heartbeat, PlacementCommand,
+    RegisterBroker, RemoteCommand,
 };
 use ottla_metadata::image::{Delta, Image};
+use ottla_metadata::planner::{self, DiskUsage, Inputs, ReplicaUsage, Scheduler, Usage};
 use ottla_metadata::records::{
     BucketClaim, FeatureLevels, ManifestSummary, MetadataRecord, ObjectId, ObjectSpan, RemoteLog,
 };
 use ottla_proto::{DirectoryId, IncarnationId, NodeId, TopicId};
+use std::sync::Arc;
 use std::time::Instant;
 use uuid::Uuid;
 
@@ -39,6 +42,46 @@ impl Cluster {
             records.extend(batch.records);
         }
         report(what, count, started, &records);
+    }
+
+    /// Planning runs on another thread, so only the start of the moves holds the controller.
+    fn plan(&mut self, what: &str) {
+        let (image, mut usage) = (
+            &self.image,
+            Usage::from_iter(self.image.brokers.keys().map(|it| (*it, Arc::default()))),
+        );
+        for (id, partition) in &image.partitions {
+            for node in partition.origin() {
+                let replica = ReplicaUsage {
+                    disk: 0,
+                    bytes: u64::from(id.index) << 23,
+                    traffic: u64::from(id.index) << 10,
+                };
+                Arc::make_mut(usage.entry(*node).or_default()).replicas.insert(*id, replica);
+            }
+        }
+        for report in usage.values_mut().map(Arc::make_mut) {
+            let log_bytes = report.replicas.values().map(|it| it.bytes).sum();
+            report.disks.insert(
+                0,
+                DiskUsage { log_bytes, free_bytes: (4 << 40) - log_bytes, ..Default::default() },
+            );
+        }
+        let inputs = Inputs {
+            image,
+            usage: &usage,
+            mode: image.placement.cluster.mode,
+            now_ms: i64::MAX,
+            uptime_ms: u64::MAX,
+            is_settled: true,
+        };
+        let started = Instant::now();
+        let moves = Scheduler::default().select(inputs, &planner::plan(inputs));
+        report(&format!("plan {what}"), 1, started, &[]);
+        self.run(
+            &format!("start {what}"),
+            vec![Command::Placement(PlacementCommand::StartMoves(moves))],
+        );
     }
 
     fn heartbeats(&self) -> Vec<Command> {
@@ -130,10 +173,18 @@ fn main() {
     std::hint::black_box(cluster.controller.tick(&cluster.image, 0));
     report("tick", 1, started, &[]);
 
+    cluster.run("add a broker", vec![register(BROKERS + 1)]);
+    cluster.run("heartbeat after that", cluster.heartbeats());
+    cluster.plan("balancing");
     let node_id = NodeId(BROKERS);
     let broker_epoch = cluster.image.brokers[&node_id].epoch;
     cluster.run("fence a broker", vec![Command::BrokerGone { node_id, broker_epoch }]);
     cluster.run("balance leaders", vec![Command::BalanceLeaders]);
+    cluster.run(
+        "record the outage",
+        vec![Command::Placement(PlacementCommand::Observe { now_ms: 0 })],
+    );
+    cluster.plan("healing");
 
     let started = Instant::now();
     let snapshot = cluster.image.to_records();

@@ -1,5 +1,6 @@
 //! State shared by the tasks and services of a node's metadata.
 
+pub(crate) mod autopilot;
 pub(crate) mod controller_connection;
 pub(crate) mod eviction;
 pub(crate) mod graces;
@@ -91,6 +92,7 @@ pub(crate) struct Context {
     pub(crate) self_check: Mutex<SelfCheck>,
     pub(crate) standing: watch::Sender<Standing>,
     pub(crate) arbiter: Mutex<Arbiter>,
+    pub(crate) autopilot: autopilot::AutopilotState,
     pub(crate) clock: ottla_host::ClusterClock,
     /// Set once this node is no longer part of the cluster.
     pub(crate) evicted: watch::Sender<Option<Evicted>>,
@@ -187,6 +189,7 @@ impl Context {
             self_check: Mutex::default(),
             standing: watch::Sender::default(),
             arbiter: Mutex::default(),
+            autopilot: autopilot::AutopilotState::new(),
             clock: ottla_host::ClusterClock::default(),
             evicted: watch::Sender::new(None),
             stop: CancellationToken::new(),

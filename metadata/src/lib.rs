@@ -1,11 +1,13 @@
 //! Ottla's metadata: the records that describe a cluster, the image that results from
 //! replaying them, and the controller that decides on new records.
 //!
-//! `records`, `image`, `controller` and `health` are pure: events bring time, ids and seeds, and
+//! `records`, `image`, `planner`, `controller` and `health` are pure: events bring time, ids and seeds, and
 //! decisions come out. The other modules run them. Each line may use only those above it:
 //!
 //! ```text
-//! records ─► image ─► controller   records, the resulting state, and the rules
+//! records ─► image                 records, and the resulting state
+//! planner                          which nodes have and lead each partition
+//! controller                       the rules that decide new records
 //! health                           how far failure detection backs off when a node lacks CPU
 //! quorum                           Raft over openraft: log, snapshots, applied image, network
 //! recovery                         offline recovery from a lost quorum or lost metadata
@@ -29,6 +31,7 @@ pub mod image;
 mod membership;
 mod metadata;
 mod options;
+pub mod planner;
 mod quorum;
 pub mod records;
 pub mod recovery;

@@ -20,6 +20,7 @@ use crate::image::Image;
 use crate::membership::raft_service::RaftRpc;
 use crate::membership::{cluster_check, introduction};
 use crate::options::MetadataOptions;
+use crate::planner::usage::{UsageReport, has_usage_reports};
 use crate::quorum::config::raft_config;
 use crate::quorum::incompatible::Incompatible;
 use crate::quorum::storage::log_files::LogStoreError;
@@ -31,7 +32,7 @@ use futures::future::BoxFuture;
 use ottla_host::DedicatedRuntime;
 use ottla_proto::internal::v1::controller_service_server::ControllerServiceServer;
 use ottla_proto::internal::v1::raft_service_server::RaftServiceServer;
-use ottla_proto::v1::ErrorReason;
+use ottla_proto::v1::{ErrorReason, HealthCondition};
 use ottla_proto::{ApiError, BrokerEpoch, ClusterIdentity, NodeId, PartitionId};
 use std::io;
 use std::ops::Range;
@@ -212,6 +213,24 @@ impl Metadata {
     #[must_use]
     pub fn broken_links(&self) -> Vec<(NodeId, NodeId)> {
         self.context.arbiter.lock().broken_links().collect()
+    }
+
+    /// The moves that are unfinished or blocked. Empty unless this node is the controller.
+    #[must_use]
+    pub fn move_conditions(&self) -> Vec<HealthCondition> {
+        self.context.autopilot.conditions.lock().clone()
+    }
+
+    /// Sends this node's disk usage to the active controller, unless that may be of an older release.
+    pub fn report_usage(&self, report: UsageReport) -> BoxFuture<'_, Result<(), ApiError>> {
+        Box::pin(async move {
+            if !has_usage_reports(&self.image()) {
+                return Ok(());
+            }
+            let deadline = Instant::now() + ALTER_TIMEOUT + self.slack();
+            client::report_usage(&self.context, self.broker_epoch()?, &Arc::new(report), deadline)
+                .await
+        })
     }
 
     /// Tells the controller how this node's worst disk responds.

@@ -1,7 +1,7 @@
 //! Starts Raft and the tasks of a node's metadata, and publishes openraft's metrics as the
 //! status that the rest of the node watches.
 
-use crate::active_controller::run;
+use crate::active_controller::{autopilot, run};
 use crate::broker::{health_probe, pings, registration, vote_claim};
 use crate::context::eviction::Evicted;
 use crate::context::{CALL_ROUND_TRIPS, Context, Unjoined, Way};
@@ -98,6 +98,7 @@ pub(crate) async fn start(
     // On Raft's thread: the metrics change with every heartbeat, and no other thread has to wake.
     context.tasks.spawn(async move { apart.raft_thread.run(observing).await });
     context.tasks.spawn(run::run(Arc::clone(context), commands));
+    context.tasks.spawn(autopilot::run(Arc::clone(context)));
     context.tasks.spawn(health_probe::run(Arc::clone(context)));
     context.tasks.spawn(election::run(Arc::clone(context)));
     context.tasks.spawn(pings::run(Arc::clone(context)));

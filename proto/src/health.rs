@@ -89,11 +89,15 @@ conditions! {
     DISK_SATURATED: Warning, OttlaDiskSaturated,
         "raise the volume's bandwidth or IOPS, give the journal its own volume (journal_dir), or add nodes";
     DISK_FULL: Error, OttlaDiskRefusesWrites,
-        "enlarge the disk, or delete records or topics (if that times out, restart the node); or stop the node, so that other replicas lead";
+        "enlarge the disk, or delete records or topics (if that times out, restart the node)";
     DISK_LOW: Warning, OttlaDiskFillsUp, "lower the retention, move partitions or enlarge the disk";
     INTEGRITY: Error, OttlaIntegrityProblem,
         "start all replicas so that they can repair it, or correct the clock; without another copy, see docs/damage.md";
     DATA_LOST: Warning, OttlaDataLost, "`ottla cluster accept-loss` lists all; write the records again if you can. This warning ends after 30 days";
+    MOVES_BLOCKED: Warning, OttlaMovesBlocked,
+        "add or repair nodes, or enlarge disks; `ottla cluster autopilot` lists the moves";
+    MOVES_UNFINISHED: Warning, OttlaMovesUnfinished,
+        "wait; `ottla cluster autopilot` shows the progress";
     MIRROR_FAILING: Warning, OttlaMirrorFailing, "run `ottla mirror describe`";
     BUCKET_FAILING: Warning, OttlaUploadsFailing, "run `ottla bucket status`";
     MISCONFIGURED: Warning, OttlaMisconfigured, "correct the certificate or option that the message names";

@@ -5,6 +5,7 @@ use futures::future::BoxFuture;
 use ottla_host::ClusterClock;
 use ottla_metadata::controller::{IsrProposal, LogSummary, PartitionOutcome, UpdateDeletedTopic};
 use ottla_metadata::image::Image;
+use ottla_metadata::planner::UsageReport;
 use ottla_metadata::{DiskState, Metadata, ScrubReport};
 use ottla_proto::{ApiError, BrokerEpoch, PartitionId};
 use std::sync::Arc;
@@ -49,6 +50,11 @@ pub trait Cluster: Send + Sync + 'static {
         &self,
         logs: Vec<(PartitionId, LogSummary)>,
     ) -> BoxFuture<'_, Result<(), ApiError>>;
+
+    /// Reports free space and the sizes of replicas to the active controller. Must end within a few seconds.
+    fn report_usage(&self, _report: UsageReport) -> BoxFuture<'_, Result<(), ApiError>> {
+        std::future::ready(Ok(())).boxed()
+    }
 
     /// The time of day, checked against the other nodes' clocks.
     fn clock(&self) -> &ClusterClock;
@@ -116,6 +122,10 @@ impl Cluster for Metadata {
         logs: Vec<(PartitionId, LogSummary)>,
     ) -> BoxFuture<'_, Result<(), ApiError>> {
         Metadata::report_logs(self, logs)
+    }
+
+    fn report_usage(&self, report: UsageReport) -> BoxFuture<'_, Result<(), ApiError>> {
+        Metadata::report_usage(self, report)
     }
 
     fn clock(&self) -> &ClusterClock {

@@ -11,7 +11,7 @@
 //! | `actor` | steps a replica, and orders the operations on its log |
 //! | `task` | opens and closes a replica, and isolates its panics |
 //! | `follow`, `serve` | the follower's and the leader's end of the replication stream |
-//! | `isr_proposals`, `offline_replicas`, `log_reports` | reports to the controller |
+//! | `isr_proposals`, `offline_replicas`, `log_reports`, `usage_reports` | reports to the controller |
 //! | `integrity` | scrubs logs, and repairs them from other copies |
 //! | `indexer` | keeps key indexes up to date |
 //! | `quiesce` | finishes writes before a planned change of the leader |
@@ -39,6 +39,7 @@ pub(crate) mod serve;
 pub(crate) mod stalls;
 pub(crate) mod state;
 mod task;
+pub(crate) mod usage_reports;
 pub(crate) mod watermarks;
 
 use crate::options::Limits;
@@ -89,6 +90,8 @@ pub(crate) struct Context {
     pub(crate) pacers: Vec<Pacer>,
     /// Free space on their disks.
     pub(crate) disks: Disks,
+    /// Notified when a disk crosses a threshold of free space.
+    pub(crate) space_changed: tokio::sync::Notify,
     pub(crate) shared: Arc<Shared>,
     /// Does writes to the page cache.
     pub(crate) inline_io: InlineIo,

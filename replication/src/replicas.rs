@@ -32,6 +32,7 @@ use crate::local::state::partition::{
     Admission, LocalPartition, Message, Partition, ProduceRequest,
 };
 use crate::local::state::{clock::Clock, disks::Disks, throttle::Traffics};
+use crate::local::usage_reports;
 use crate::local::{Context, THREADS_PER_DIRECTORY, maintenance, manager, watermarks};
 use crate::local::{integrity, log_reports, stalls};
 use crate::log_config::key_space;
@@ -145,6 +146,7 @@ impl Replicas {
             offline: Arc::default(),
             leaderless: Default::default(),
             rejoined: Default::default(),
+            space_changed: Default::default(),
             integrity: Default::default(),
             stalls: Default::default(),
             stop: CancellationToken::new(),
@@ -157,6 +159,7 @@ impl Replicas {
         context.tasks.spawn(offline_replicas::run(Arc::clone(&context)));
         context.tasks.spawn(opening::run(Arc::clone(&context)));
         context.tasks.spawn(log_reports::run(Arc::clone(&context)));
+        context.tasks.spawn(usage_reports::run(Arc::clone(&context)));
         context.tasks.spawn(integrity::run(Arc::clone(&context)));
         context.tasks.spawn(stalls::run(Arc::clone(&context)));
         context.tasks.spawn(watermarks::run(Arc::clone(&context)));
@@ -250,6 +253,7 @@ impl Replicas {
             self.context.check_room(target.directory())?;
         }
         let (reply, answer) = oneshot::channel();
+        target.count_traffic(batch.len());
         let admission = Admission { _memory: permit, _entry: entry };
         let request =
             ProduceRequest { batch, trace_parent, acks, deadline, epoch, reply, admission };
@@ -308,6 +312,8 @@ impl Replicas {
                 room.await?;
                 let hot = isolation.read_hot(log, offset, end, max_bytes);
                 if let Some(found) = hot.filter(|_| still_leading(&target, &status)) {
+                    // Only readers of recent records count, because a backlog is no lasting load.
+                    target.count_traffic(found.batches.len());
                     return Ok(fetched(found, end, &status));
                 }
                 let max_bytes =

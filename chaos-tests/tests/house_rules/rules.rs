@@ -13,6 +13,7 @@ pub(crate) const PURE: &[&str] = &[
     "crates/tier/src/core",
     "metadata/src/records",
     "metadata/src/image",
+    "metadata/src/planner",
     "metadata/src/controller",
     "metadata/src/health",
     "metadata/src/recovery/planner.rs",
@@ -218,6 +219,7 @@ pub(crate) const LAYERS: Table = &[
         &[
             "records",
             "image",
+            "planner",
             "controller",
             "health",
             "quorum",

@@ -38,9 +38,8 @@ fn all_nodes_lose_power_at_once() -> anyhow::Result<()> {
     })
 }
 
-/// A leader's disk is completely full. Either it refuses writes and copies, and the load
-/// waits, or other nodes lead instead, because the metadata log needed room. Once there is
-/// room again everything works without a restart.
+/// A leader's disk is completely full. Writes continue on the other nodes, and it rejoins
+/// without a restart once it has space.
 #[test]
 fn a_full_disk_heals() -> anyhow::Result<()> {
     in_a_world(async |world| {
@@ -55,6 +54,16 @@ fn a_full_disk_heals() -> anyhow::Result<()> {
         let error = ApiError::from_status(refused.downcast_ref::<Status>().context("a status")?);
         assert!(matches!(error.reason, R::DiskFull | R::NotLeader), "{error}");
         assert!(!error.is_indefinite(), "{error}");
+        wait_until("it has left every ISR", async || {
+            let partitions = cluster.describe(TOPIC).await?.partitions;
+            anyhow::ensure!(
+                partitions.iter().all(|it| !it.isr.contains(&leader)),
+                "{partitions:?}"
+            );
+            Ok(())
+        })
+        .await?;
+        load.acknowledged(2 * BETWEEN).await?;
         cluster.node(leader).disk()?.free()?;
         cluster.wait_healthy().await?;
         load.acknowledged(BETWEEN).await?;
@@ -118,14 +127,15 @@ async fn is_shown(cluster: &Cluster, node: u64, state: &str) -> anyhow::Result<V
     Ok(directory)
 }
 
-/// With less room than the threshold a leader refuses clients' writes by name while everything
-/// else works. As a follower it copies until half of the threshold. With room it takes part
+/// Below the threshold, a sole replica rejects writes with `DISK_FULL`, while everything else
+/// works. A follower leaves the ISR. With free space it takes part
 /// again, without a restart. (The disks have a GiB, so 5 % are 51 MiB.)
 #[test]
 fn little_room_refuses_writes_and_nothing_else() -> anyhow::Result<()> {
     in_a_world(async |world| {
         let mut cluster = Cluster::start_in(&world, 3, "replica_lag_max_ms = 2000\n").await?;
-        cluster.create_topic("room", 1, &[]).await?;
+        cluster.ottla(&["cluster", "autopilot", "off"])?;
+        cluster.ottla(&["topic", "create", "room", "--replication-factor", "1"])?;
         let leader = cluster.leader("room", 0).await?;
         one(&cluster, leader).await?;
         let (directory, is_well) = shown(&cluster, leader)?;
@@ -148,19 +158,18 @@ fn little_room_refuses_writes_and_nothing_else() -> anyhow::Result<()> {
         assert_eq!(fetch(&cluster, leader, "room", 0).await?.len(), 2);
         is_administered(&cluster, leader, "writes-are-refused").await?;
 
-        // It follows other leaders, but not below half of the threshold.
-        let mut follower = cluster.describe("room").await?.partitions[0].isr.clone();
-        follower.retain(|node| *node != leader);
+        let follower = leader % 3 + 1;
         cluster.node(leader).disk()?.free()?;
         is_shown(&cluster, leader, "online").await?;
+        cluster.ottla(&["topic", "alter", "room", "--replication-factor", "3"])?;
         one(&cluster, leader).await?;
-        cluster.node(follower[0]).disk()?.leave(20 * MIB)?;
-        is_shown(&cluster, follower[0], "refuses-copies").await?;
+        cluster.node(follower).disk()?.leave(20 * MIB)?;
+        is_shown(&cluster, follower, "refuses-copies").await?;
         one(&cluster, leader).await.context("acknowledged by two")?;
-        is_administered(&cluster, follower[0], "copies-are-refused").await?;
+        is_administered(&cluster, follower, "copies-are-refused").await?;
         let isr = cluster.describe("room").await?.partitions[0].isr.clone();
-        assert!(!isr.contains(&follower[0]), "{isr:?}");
-        cluster.node(follower[0]).disk()?.free()?;
+        assert!(!isr.contains(&follower), "{isr:?}");
+        cluster.node(follower).disk()?.free()?;
         cluster.wait_healthy().await?;
         one(&cluster, leader).await?;
         assert!(shown(&cluster, leader)?.1, "there is enough room everywhere");

@@ -6,6 +6,7 @@
 
 mod access;
 mod alarms;
+mod autopilot;
 mod backup;
 mod bad_input;
 mod bench;

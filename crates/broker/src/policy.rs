@@ -126,6 +126,9 @@ policies! { op =>
     v1::RemoveNodeRequest: P::cluster(Alter), audited;
     v1::ReplaceDiskRequest: P::cluster(Alter), audited;
     v1::DrainNodeRequest: P::cluster(Alter), audited;
+    v1::DescribeAutopilotRequest: P::cluster(Describe), not_audited;
+    v1::AlterAutopilotRequest: P::cluster(Alter), audited;
+    v1::StartMovesRequest: P::cluster(if op.validate_only { Describe } else { Alter }), audited;
     v1::UpgradeFeaturesRequest: P::cluster(Alter), audited;
 
     // Users and ACLs

@@ -110,7 +110,7 @@ mod tests {
             }
         }
         rejected.sort();
-        let writes = "AbortTransaction AcceptLoss AddVoter AlterAcls AlterConfig AlterMirror AlterPush AlterShareGroup \
+        let writes = "AbortTransaction AcceptLoss AddVoter AlterAcls AlterAutopilot AlterConfig AlterMirror AlterPush AlterShareGroup \
             AlterTopicConfig AlterUser Append AppendMany \
             BindShareGroup CancelJobs CancelReassignments CommitOffsets \
             CreateMirror CreatePartitions CreateTopic DeleteGroup DeleteMirror \
@@ -120,7 +120,7 @@ mod tests {
             InitTransactions PauseCommits Produce ProduceStream PromoteMirror PurgeTopic \
             ReassignPartitions \
             RedriveDeadLetters RemoveNode ReplaceDisk RestoreBucketTopic RestoreCluster \
-            RestoreShareGroup RestoreTopic RollBackMirror UpgradeFeatures \
+            RestoreShareGroup RestoreTopic RollBackMirror StartMoves UpgradeFeatures \
             VerifyBucket VerifyMirror Work";
         assert_eq!(rejected.join(" "), writes);
     }

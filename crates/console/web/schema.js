@@ -158,7 +158,7 @@ export const messages = {
   TopicMetadata: "name:1s topic_id:2y partitions:3*PartitionMetadata configs:4%s max_message_bytes:5u no_effect_configs:6*s",
   TopicOption: "name:1s value:2s source:3Source about:4s takes:5s no_effect:6b",
   TopicPartitions: "topic_id:1y topic:2s partitions:3*u",
-  TopicSummary: "name:1s topic_id:2y partitions:3u replication_factor:4u",
+  TopicSummary: "name:1s topic_id:2y partitions:3u replication_factor:4u target_replication_factor:5?u",
   TransactionOfProducer: "transactional_id:1s producer_id:2I producer_epoch:3i",
   TransactionPartition: "topic:1s partition:2u",
   User: "name:1s superuser:2b credentials:3*ScramCredential",

@@ -37,6 +37,9 @@ service! {
         remove_node(v1::RemoveNodeRequest) -> v1::RemoveNodeResponse;
         replace_disk(v1::ReplaceDiskRequest) -> v1::ReplaceDiskResponse;
         drain_node(v1::DrainNodeRequest) -> v1::DrainNodeResponse;
+        describe_autopilot(v1::DescribeAutopilotRequest) -> v1::DescribeAutopilotResponse;
+        alter_autopilot(v1::AlterAutopilotRequest) -> v1::AlterAutopilotResponse;
+        start_moves(v1::StartMovesRequest) -> v1::StartMovesResponse;
         upgrade_features(v1::UpgradeFeaturesRequest) -> v1::UpgradeFeaturesResponse;
         alter_config(v1::AlterConfigRequest) -> v1::AlterConfigResponse;
     ]

@@ -9,7 +9,7 @@
 //!
 //! Not its job: finding the controller (`client`), and decisions (`controller`).
 
-use crate::active_controller::{access_wire, quiesce, wire};
+use crate::active_controller::{access_wire, autopilot_calls, autopilot_wire, quiesce, wire};
 use crate::context::Context;
 use crate::context::local_controller::Submitted;
 use crate::controller::{
@@ -84,6 +84,9 @@ calls! {
     CancelReassignments: CancelReassignmentsRequest => CancelReassignmentsResponse;
     UpgradeFeatures: UpgradeFeaturesRequest => UpgradeFeaturesResponse;
     DrainNode: DrainNodeRequest => DrainNodeResponse;
+    DescribeAutopilot: DescribeAutopilotRequest => DescribeAutopilotResponse;
+    AlterAutopilot: AlterAutopilotRequest => AlterAutopilotResponse;
+    StartMoves: StartMovesRequest => StartMovesResponse;
     AlterConfig: AlterConfigRequest => AlterConfigResponse;
     AlterUser: AlterUserRequest => AlterUserResponse;
     DeleteUser: DeleteUserRequest => DeleteUserResponse;
@@ -156,12 +159,26 @@ pub(crate) async fn decide_here(
         Call::ReplaceDisk(request) => {
             voters::replace_disk(context, request).await.map(Answer::ReplaceDisk)
         }
+        Call::DescribeAutopilot(_) => {
+            autopilot_calls::describe(&context).await.map(Answer::DescribeAutopilot)
+        }
+        Call::StartMoves(request) => {
+            let command = requested(&context, Call::StartMoves(request.clone()), precondition)?;
+            autopilot_calls::start_moves(&context, request, command).await.map(Answer::StartMoves)
+        }
         call => {
+            let _planning = match call {
+                Call::ReassignPartitions(_)
+                | Call::CancelReassignments(_)
+                | Call::DrainNode(_)
+                | Call::AlterAutopilot(_) => Some(context.autopilot.scheduler.lock().await),
+                _ => None,
+            };
+            if let Call::ReassignPartitions(request) = &call {
+                autopilot_calls::check_fit(&context, request.clone()).await?;
+            }
             let command = requested(&context, call, precondition)?;
-            context.local_controller.until_active().await?;
-            quiesce::prepare(&context, &command).await;
-            let submitted = context.local_controller.submit_here(command).await?;
-            answer(&context, submitted)
+            answer(&context, quiesce::submit(&context, command).await?)
         }
     }
 }
@@ -186,7 +203,10 @@ pub(crate) fn request_id(call: &mut Call) -> Option<&mut Bytes> {
         Call::AlterUser(request) => &mut request.request_id,
         Call::DeleteUser(request) => &mut request.request_id,
         Call::AlterAcls(request) => &mut request.request_id,
-        Call::DescribeQuorum(_)
+        Call::AlterAutopilot(request) => &mut request.request_id,
+        Call::StartMoves(request) => &mut request.request_id,
+        Call::DescribeAutopilot(_)
+        | Call::DescribeQuorum(_)
         | Call::AddVoter(_)
         | Call::RemoveNode(_)
         | Call::Mirror(_)
@@ -203,7 +223,7 @@ fn requested(
     precondition: Option<Precondition>,
 ) -> Result<Command, ApiError> {
     let id = request_id(&mut call).map(std::mem::take).unwrap_or_default();
-    let command = command(call)?;
+    let command = command(call, context.clock.now_ms())?;
     if id.is_empty() {
         return Ok(command);
     }
@@ -216,7 +236,7 @@ fn requested(
     }))
 }
 
-fn command(call: Call) -> Result<Command, ApiError> {
+fn command(call: Call, now_ms: i64) -> Result<Command, ApiError> {
     Ok(match call {
         Call::CreateTopic(request) => wire::create_topic(request),
         Call::DeleteTopic(request) => Command::DeleteTopic { name: request.name },
@@ -228,8 +248,13 @@ fn command(call: Call) -> Result<Command, ApiError> {
         Call::DrainNode(request) => wire::drain_node(&request),
         Call::AlterConfig(request) => wire::alter_config(request),
         Call::AlterGroupConfig(request) => wire::alter_group_config(request),
-        // Changes of the quorum's members are not commands.
-        Call::DescribeQuorum(_)
+        Call::AlterAutopilot(request) => {
+            Command::Placement(autopilot_wire::alteration(request, now_ms)?)
+        }
+        Call::StartMoves(request) => Command::Placement(autopilot_wire::goal(request.goal)?),
+        // Queries and changes of the quorum's members are not commands.
+        Call::DescribeAutopilot(_)
+        | Call::DescribeQuorum(_)
         | Call::AddVoter(_)
         | Call::RemoveNode(_)
         | Call::ReplaceDisk(_) => return Err(unknown_call()),
@@ -341,6 +366,7 @@ fn answer(context: &Context, submitted: Submitted) -> Result<Answer, ApiError> {
             let (added, removed) = (added as u32, removed as u32);
             Answer::AlterAcls(v1::AlterAclsResponse { header, added, removed })
         }
+        Reply::PlacementChanged => Answer::AlterAutopilot(v1::AlterAutopilotResponse { header }),
         Reply::MirrorChanged => Answer::Mirror(v1::AlterMirrorResponse { header }),
         Reply::RemoteChanged => Answer::Remote(internal::RemoteResponse { header }),
         reply => return Err(wire::unexpected(&reply)),

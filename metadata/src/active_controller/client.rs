@@ -2,13 +2,14 @@
 //! leader, follows it when it moves, and waits while there is none.
 
 use crate::active_controller::administration::{self, Answer, Call};
-use crate::active_controller::{service, wire};
+use crate::active_controller::{autopilot, service, wire};
 use crate::context::Context;
 use crate::context::controller_connection::{Client, Place, connect};
 use crate::controller::{
     AlterPartition, Command, PartitionOutcome, Precondition, RegisterBroker, Reply, ReportLogs,
     ReportOffline,
 };
+use crate::planner::UsageReport;
 use ottla_proto::internal::v1 as internal;
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, BrokerEpoch, MetadataOffset, NodeId, RequestId};
@@ -307,6 +308,28 @@ pub(crate) async fn report_logs(
                     rmp_serde::to_vec_named(request).expect("plain structs serialise").into();
                 let response = client.report_logs(internal::ReportLogsRequest { report }).await;
                 response.map(drop).map_err(|status| ApiError::from_status(&status))
+            }
+        }
+    };
+    call(context, deadline, Repeat::Safe, attempt).await
+}
+
+pub(crate) async fn report_usage(
+    context: &Context,
+    epoch: BrokerEpoch,
+    report: &Arc<UsageReport>,
+    deadline: Instant,
+) -> Result<(), ApiError> {
+    let node = context.options.node_id;
+    let attempt = |controller| async move {
+        match controller {
+            Reached::Here => autopilot::receive(context, (node, epoch), Arc::clone(report)).await,
+            Reached::There(mut client) => {
+                let report =
+                    rmp_serde::to_vec_named(&**report).expect("plain structs serialise").into();
+                let request =
+                    internal::ReportUsageRequest { node_id: node.0, broker_epoch: epoch.0, report };
+                outcome(client.report_usage(request).await).map(drop)
             }
         }
     };

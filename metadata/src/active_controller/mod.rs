@@ -5,6 +5,9 @@
 
 pub mod access_wire;
 pub(crate) mod administration;
+pub(crate) mod autopilot;
+mod autopilot_calls;
+mod autopilot_wire;
 pub(crate) mod client;
 mod liveness;
 mod quiesce;

@@ -6,13 +6,14 @@
 //! `hold`.
 
 use crate::context::Context;
+use crate::context::local_controller::Submitted;
 use crate::controller::{Command, Leadership, leaderships_moved_by};
 use crate::quorum::network::channel;
 use crate::quorum::types::Peer;
 use futures::future::join_all;
-use ottla_proto::NodeId;
 use ottla_proto::internal::v1::replication_service_client::ReplicationServiceClient;
 use ottla_proto::internal::v1::{self as internal, HoldWritesRequest};
+use ottla_proto::{ApiError, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -23,6 +24,13 @@ const WITHIN: Duration = Duration::from_millis(500);
 
 /// Further time for its answer, including the connection.
 const ANSWER_WITHIN: Duration = Duration::from_millis(250);
+
+/// Submits a command to the controller on this node, after [`prepare`].
+pub(crate) async fn submit(context: &Context, command: Command) -> Result<Submitted, ApiError> {
+    context.local_controller.until_active().await?;
+    prepare(context, &command).await;
+    context.local_controller.submit_here(command).await
+}
 
 /// Quiesces the leaders of all partitions that `command` would move, in parallel. Returns when
 /// they have drained their writes, or have timed out. Only the active controller may call

@@ -2,7 +2,7 @@
 //! changes to the active controller if it is here. Otherwise every call gets NOT_CONTROLLER
 //! with a hint.
 
-use crate::active_controller::{administration, liveness, wire};
+use crate::active_controller::{administration, autopilot, liveness, wire};
 use crate::context::Context;
 use crate::context::controller_connection::IDENTITY_HEADER;
 use crate::context::heartbeat_streams::OpenStream;
@@ -260,6 +260,23 @@ impl ControllerService for ControllerRpc {
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
         self.context.local_controller.submit_here(Command::ReportLogs(report)).await?;
         Ok(Response::new(internal::ReportLogsResponse {}))
+    }
+
+    async fn report_usage(
+        &self,
+        request: Request<internal::ReportUsageRequest>,
+    ) -> Result<Response<internal::ReportUsageResponse>, Status> {
+        let internal::ReportUsageRequest { node_id, broker_epoch, report } =
+            self.accept(request)?;
+        let report = rmp_serde::from_slice(&report)
+            .map_err(|error| Status::invalid_argument(error.to_string()))?;
+        autopilot::receive(
+            &self.context,
+            (NodeId(node_id), BrokerEpoch(broker_epoch)),
+            Arc::new(report),
+        )
+        .await?;
+        Ok(Response::new(internal::ReportUsageResponse {}))
     }
 
     async fn allocate_producer_ids(

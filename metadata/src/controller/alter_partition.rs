@@ -143,6 +143,7 @@ fn check_eligible(
     caller: NodeId,
     proposal: &IsrProposal,
 ) -> Result<(), ApiError> {
+    let partition = &image.partitions[&proposal.partition];
     for &(node, epoch) in &proposal.new_isr {
         let problem = match image.brokers.get(&node) {
             None => "is not registered".to_owned(),
@@ -152,6 +153,12 @@ fn check_eligible(
                 format!("has broker epoch {}, not {epoch}", broker.epoch)
             }
             Some(_) if image.is_offline(node, proposal.partition) => "lost its disk".to_owned(),
+            Some(_)
+                if !partition.isr.contains(&node)
+                    && image.yields_isr_place(node, proposal.partition, partition) =>
+            {
+                "has a full disk".to_owned()
+            }
             Some(_) => continue,
         };
         let message = format!("node {node} cannot be in the ISR of {name}: it {problem}");

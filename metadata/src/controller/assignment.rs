@@ -1,7 +1,7 @@
 //! Which replicas a partition is to have, and when a reassignment is complete.
 
 use crate::image::Partition;
-use crate::records::Reassignment;
+use crate::records::{MoveReason, Reassignment};
 use ottla_proto::NodeId;
 
 /// The assignment of a partition, and the reassignment that leads to it.
@@ -17,8 +17,12 @@ impl Assignment {
     }
 
     /// A reassignment to `to`. If one is under way already, its origin stays.
-    pub(super) fn on_the_way(partition: &Partition, to: &[NodeId]) -> Self {
-        let moving = Reassignment { from: partition.origin().to_vec(), to: to.to_vec() };
+    pub(super) fn on_the_way(
+        partition: &Partition,
+        to: &[NodeId],
+        reason: Option<MoveReason>,
+    ) -> Self {
+        let moving = Reassignment { from: partition.origin().to_vec(), to: to.to_vec(), reason };
         let same_nodes = moving.adding().chain(moving.removing()).next().is_none();
         let (replicas, to) = (moving.replicas(), moving.to.clone());
         if same_nodes {

@@ -33,7 +33,10 @@ pub(super) fn go_home(
     partition: &Partition,
 ) -> Option<PartitionChanged> {
     let preferred = *partition.replicas.first()?;
-    if !partition.isr.contains(&preferred) || !image.can_serve(preferred, id) {
+    if !partition.isr.contains(&preferred)
+        || !image.can_serve(preferred, id)
+        || image.lacks_space(preferred, id)
+    {
         return None;
     }
     let after = Partition { leader: Some(preferred), ..Partition::clone(partition) };

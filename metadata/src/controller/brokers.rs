@@ -193,7 +193,7 @@ fn lose_first(draft: &mut Draft, broker: &Broker, loss: Option<Loss>) {
 }
 
 /// Returns the broker if the caller's registration is the current one.
-pub(super) fn current_broker(
+pub(crate) fn current_broker(
     image: &Image,
     node: NodeId,
     epoch: BrokerEpoch,

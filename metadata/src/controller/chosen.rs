@@ -1,9 +1,10 @@
 //! Replicas of partitions that somebody has chosen, instead of having them placed.
 
+use super::draft::Draft;
 use crate::image::{Image, Topic};
-use crate::records::TopicConfig;
+use crate::records::{FeatureLevel, TopicConfig};
 use ottla_proto::v1::ErrorReason;
-use ottla_proto::{ApiError, NodeId};
+use ottla_proto::{ApiError, NodeId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The replicas of partitions, by index.
@@ -48,6 +49,18 @@ pub(super) fn chosen(
         }
     }
     Ok(by_index.into_values().cloned().collect())
+}
+
+/// Keeps the autopilot from balancing these partitions.
+pub(super) fn pin(draft: &mut Draft, topic: TopicId, chosen: &Chosen) {
+    if draft.image().feature_level >= FeatureLevel::AUTOPILOT {
+        draft.extend(
+            draft
+                .image()
+                .placement
+                .edit_topic(topic, |it| it.pinned.extend(chosen.iter().map(|(index, _)| index))),
+        );
+    }
 }
 
 pub(super) fn invalid(message: String) -> ApiError {

@@ -112,9 +112,8 @@ pub enum Command {
     Drain { node_id: NodeId },
     /// Cancels a drain. Answered by [`Reply::Drain`], also if the node was not being drained.
     CancelDrain { node_id: NodeId },
-    /// Starts the next moves off drained nodes; comes from
-    /// [`Controller::tick`](super::Controller::tick). Answered by [`Reply::Done`].
-    ContinueDrains,
+    /// The reply is [`Reply::PlacementChanged`], even if nothing changes.
+    Placement(super::PlacementCommand),
     /// Raises the cluster's feature level. Answered by [`Reply::FeaturesUpgraded`], also if the
     /// cluster has that level already.
     UpgradeFeatures {
@@ -483,6 +482,7 @@ pub enum Reply {
     },
     UserDeleted,
     MirrorChanged,
+    PlacementChanged,
     /// The requested state of tiered storage holds.
     RemoteChanged,
     GroupConfigAltered,

@@ -3,14 +3,12 @@
 //! The partition of a key depends on the number of partitions, so keys move. The operator has
 //! to consider that.
 
-use super::chosen::chosen;
+use super::chosen::{chosen, pin};
 use super::draft::Draft;
-use super::placement::place;
-use super::topics::{
-    candidates, create_partitions, first_state, replication_factor, unknown_topic,
-};
+use super::topics::{create_partitions, first_state, replication_factor, unknown_topic};
 use super::{CreatePartitions, PlannedTopic, Reply};
 use crate::image::{Image, Partition, Topic};
+use crate::planner::initial::{candidates, place};
 use crate::records::{MAX_PARTITIONS_PER_TOPIC, TopicGrown};
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, NodeId, is_internal_topic};
@@ -35,6 +33,7 @@ pub(super) fn create(draft: &mut Draft, request: &CreatePartitions) -> Result<Re
     if added > 0 && !request.validate_only {
         draft.push(TopicGrown { id, partitions: request.partitions });
         create_partitions(draft, id, before, &partitions[before as usize..]);
+        pin(draft, id, &request.assignments);
     }
     Ok(Reply::PartitionsCreated { planned: PlannedTopic { topic, partitions }, added })
 }

@@ -3,10 +3,11 @@
 use super::draft::Draft;
 use super::partitions::change_partitions_where;
 use super::topics::{
-    candidates, check_topic_name, create_partitions, first_state, invalid_config, unknown_topic,
+    check_topic_name, create_partitions, first_state, invalid_config, unknown_topic,
 };
 use super::{DeletionEvent, PlannedTopic, PurgeTopic, Reply, RestoreTopic, UpdateDeletedTopic};
 use crate::image::{Image, Partition, Topic};
+use crate::planner::initial::candidates;
 use crate::records::{
     AcceptedLoss, DeletedPartition, DeletedTopic, DeletedTopicChanged, DeletionState, FeatureLevel,
     MarkersChanged, RemoteChanged, Tiering, TopicDeleted,

@@ -46,7 +46,7 @@ fn preferred(
         let first = first.map_or_else(|| "none".to_owned(), |node| node.to_string());
         let message = format!(
             "node {first}, the preferred leader of {name}, cannot lead now: it is not in the ISR, \
-             fenced, or lost its disk"
+             fenced, or has a full or failed disk"
         );
         ApiError::new(ErrorReason::LeaderNotAvailable, message)
     })

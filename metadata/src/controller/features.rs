@@ -12,7 +12,9 @@
 use super::draft::{Draft, Mark};
 use super::{ControllerOptions, Reply};
 use crate::image::Image;
-use crate::records::{FeatureLevel, FeatureLevelFinalised, FeatureLevels, MetadataRecord};
+use crate::records::{
+    AutopilotMode, FeatureLevel, FeatureLevelFinalised, FeatureLevels, MetadataRecord,
+};
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, MetadataOffset, NodeId};
 
@@ -23,6 +25,9 @@ pub(super) fn begin(draft: &mut Draft, options: &ControllerOptions) {
     let is_new = draft.image().offset == MetadataOffset(0);
     if is_new && levels.max > FeatureLevel::FIRST {
         raise(draft, options, levels.max);
+        if levels.max >= FeatureLevel::AUTOPILOT {
+            draft.extend(draft.image().placement.edit_cluster(|it| it.mode = AutopilotMode::On));
+        }
     }
 }
 

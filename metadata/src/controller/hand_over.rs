@@ -6,10 +6,11 @@
 //! and for preferred elections: after a failure there is no leader to ask.
 
 use super::draft::Draft;
-use super::{Command, balance, drain, elect, reassign};
+use super::{Command, Reply, balance, drain, elect, placement, reassign};
 use crate::image::Image;
 use crate::records::MetadataRecord;
 use ottla_proto::{LeaderEpoch, NodeId, PartitionId};
+use std::collections::BTreeSet;
 
 /// A leadership of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,6 +35,7 @@ pub fn leaderships_moved_by(image: &Image, command: &Command) -> Vec<Leadership>
         Command::Reassign(request) => reassign::begin(&mut draft, request),
         Command::CancelReassignment(request) => reassign::cancel(&mut draft, request),
         Command::CancelDrain { node_id } => drain::cancel(&mut draft, *node_id),
+        Command::Placement(command) => placement::run(&mut draft, command).map(|()| Reply::Done),
         Command::Requested(request) => return leaderships_moved_by(image, &request.command),
         _ => return Vec::new(),
     };
@@ -50,5 +52,5 @@ pub fn leaderships_moved_by(image: &Image, command: &Command) -> Vec<Leadership>
         let (leader, epoch) = (before.leader?, before.leader_epoch);
         (after.leader != Some(leader)).then_some(Leadership { partition, leader, epoch })
     };
-    changed.filter_map(moved).collect()
+    BTreeSet::from_iter(changed).into_iter().filter_map(moved).collect()
 }

@@ -49,6 +49,7 @@ pub(super) fn check(before: &Image, after: &Image, records: &[MetadataRecord]) {
             | MetadataRecord::MarkersChanged(_)
             | MetadataRecord::LossesChanged(_)
             | MetadataRecord::HistoryExtended(_)
+            | MetadataRecord::PlacementChanged(_)
             | MetadataRecord::RequestCarriedOut(_)
             | MetadataRecord::UserChanged(_)
             | MetadataRecord::UserDeleted(_)

@@ -40,7 +40,8 @@ mod mirrors;
 mod offline;
 mod partitions;
 mod parts;
-mod placement;
+pub(crate) mod placement;
+mod placement_command;
 mod precondition;
 mod producer_ids;
 mod reassign;
@@ -58,12 +59,14 @@ mod voters;
 #[cfg(test)]
 mod tests;
 
+pub use crate::planner::redundancy::DEFAULT_REPLICATION_FACTOR;
 pub use access::{MAX_ACLS, MAX_USERS};
 pub use balance::MAX_LEADER_MOVES;
+pub(crate) use brokers::current_broker;
 pub use brokers::{MAX_HOST_BYTES, MAX_RACK_BYTES};
 pub use chosen::Chosen;
 pub use deletion_command::{DeletionEvent, PurgeTopic, RestoreTopic, UpdateDeletedTopic};
-pub use drain::MAX_DRAIN_MOVES;
+pub use placement_command::{AlterAutopilot, PlacementCommand};
 
 pub use command::{
     AlterAcls, AlterConfig, AlterGroupConfig, AlterPartition, AlterTopicConfig, AlterUser,
@@ -85,9 +88,7 @@ pub use producer_ids::PRODUCER_ID_BLOCK;
 pub use redundancy::inherit_redundancy;
 pub use remote_command::{RemoteCommand, RestoredTopic};
 pub use requests::{MAX_REMEMBERED_REQUESTS, REMEMBERED_REQUESTS_MS};
-pub use topics::{
-    DEFAULT_REPLICATION_FACTOR, MAX_TOPIC_NAME_BYTES, check_topic_name, unknown_topic,
-};
+pub use topics::{MAX_TOPIC_NAME_BYTES, check_topic_name, unknown_topic};
 
 pub use voters::{check_removable, check_replaceable};
 
@@ -212,7 +213,7 @@ impl Controller {
         BatchDecision { expected_offset: image.offset, records, replies, image: after }
     }
 
-    /// Returns the commands that are due: for expired sessions, drains and the redundancy of
+    /// Returns the commands that are due: for expired sessions and the redundancy of
     /// internal topics. A command is returned again at each tick until the committed image shows
     /// its result.
     pub fn tick(&mut self, image: &Image, now_ms: u64) -> Vec<Command> {
@@ -220,8 +221,7 @@ impl Controller {
         let silent = self.sessions.silent(image, now_ms).into_iter();
         let expired =
             silent.map(|(node_id, broker_epoch)| Command::SessionExpired { node_id, broker_epoch });
-        let drains = drain::is_needed(image).then_some(Command::ContinueDrains);
-        expired.chain(drains).chain(redundancy::next_steps(image)).collect()
+        expired.chain(redundancy::next_steps(image)).collect()
     }
 
     fn run(&mut self, draft: &mut Draft, command: Command, now_ms: u64) -> Result<Reply, ApiError> {
@@ -273,7 +273,9 @@ impl Controller {
             Command::FinishLeftOver => Ok(parts::finish_left_over(draft)),
             Command::Drain { node_id } => drain::begin(draft, node_id),
             Command::CancelDrain { node_id } => drain::cancel(draft, node_id),
-            Command::ContinueDrains => Ok(drain::go_on(draft)),
+            Command::Placement(command) => {
+                placement::run(draft, &command).map(|()| Reply::PlacementChanged)
+            }
             Command::UpgradeFeatures { level } => features::finalise(draft, &self.options, level),
             Command::AlterUser(request) => access::alter_user(draft, &request),
             Command::DeleteUser { name } => access::delete_user(draft, &name),

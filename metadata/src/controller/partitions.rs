@@ -147,6 +147,12 @@ pub(super) fn partition_change(
     after.recovering &= !target.recovered;
     after.isr = serving_isr(image, id, &after, target.isr);
     complete(&mut after);
+    after.isr = after
+        .isr
+        .iter()
+        .copied()
+        .filter(|node| !image.yields_isr_place(*node, id, &after))
+        .collect();
     track_eligible(partition, &mut after, config, lost_replica, target.incomplete);
     elect(&Electorate { image, id, config, by_hand: target.unclean }, target.winner, &mut after);
     // A leader that was elected without an ISR may be the last member that a reassignment
@@ -325,11 +331,19 @@ impl Electorate<'_> {
 
     fn goes_on(&self, partition: &Partition) -> bool {
         let valid = partition.leader.filter(|leader| partition.isr.contains(leader));
-        valid.is_some_and(|leader| goes_on(self.image, self.id, leader))
+        let lacks_space = |node: &NodeId| self.image.lacks_space(*node, self.id);
+        valid.is_some_and(|leader| {
+            goes_on(self.image, self.id, leader)
+                && (!lacks_space(&leader) || partition.isr.iter().all(lacks_space))
+        })
     }
 
     fn first(&self, among: &[NodeId]) -> Option<NodeId> {
-        among.iter().copied().find(|&node| self.can_serve(node))
+        among
+            .iter()
+            .copied()
+            .filter(|&node| self.can_serve(node))
+            .min_by_key(|&node| self.image.lacks_space(node, self.id))
     }
 
     fn winner_by_metadata(&self, partition: &Partition) -> Option<Winner> {
@@ -374,6 +388,8 @@ impl Electorate<'_> {
 /// 4. If unclean elections are allowed, the first replica that can serve; members of the last
 ///    known ELR come first. A replica that a reassignment is adding can be elected only by an
 ///    operator.
+///
+/// A replica on a full disk leads only if no other candidate has space.
 ///
 /// In the cases 3 and 4 the leader may lack committed records, so it starts as recovering.
 ///

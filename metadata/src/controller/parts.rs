@@ -18,7 +18,7 @@
 
 use super::draft::Draft;
 use super::partitions::change_partitions_where;
-use super::{Command, Reply};
+use super::{Command, PlacementCommand, Reply};
 use crate::image::Partition;
 
 /// Number of partitions up to which all consequences of a lost disk fit into one entry: an
@@ -39,6 +39,7 @@ impl Command {
             | Self::ReportLogs(_)
             | Self::RetireDirectory { .. }
             | Self::FinishLeftOver => true,
+            Self::Placement(command) => matches!(command, PlacementCommand::ReportPressure { .. }),
             Self::CreateTopic(_)
             | Self::DeleteTopic { .. }
             | Self::PurgeTopic(_)
@@ -59,7 +60,6 @@ impl Command {
             | Self::UpgradeFeatures { .. }
             | Self::Drain { .. }
             | Self::CancelDrain { .. }
-            | Self::ContinueDrains
             | Self::AlterUser(_)
             | Self::DeleteUser { .. }
             | Self::AlterAcls(_)
@@ -74,7 +74,11 @@ impl Command {
 pub(super) fn finish_left_over(draft: &mut Draft) -> Reply {
     let image = draft.image().clone();
     let left_over = |id, partition: &Partition| {
-        partition.leader.is_none() || partition.isr.iter().any(|node| !image.can_serve(*node, id))
+        partition.leader.is_none()
+            || partition
+                .isr
+                .iter()
+                .any(|node| !image.can_serve(*node, id) || image.lacks_space(*node, id))
     };
     change_partitions_where(draft, None, left_over);
     Reply::Done

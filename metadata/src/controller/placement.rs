@@ -1,141 +1,139 @@
-//! Placement of replicas: of new partitions, and of a single replica that leaves a node.
-//!
-//! New partitions are placed round-robin over racks, then over the brokers of each rack, in an
-//! order drawn from the command's seed.
-//!
-//! - No node has two replicas of a partition.
-//! - The first replica, the preferred leader, is on an active broker.
-//! - The replicas of a partition are in as many racks as possible, even if that puts more on
-//!   the brokers of a small rack.
-//! - Within a rack, active brokers come first.
-//! - The order is drawn anew after each round over the active brokers. So when a broker dies,
-//!   its leaderships are spread over all others and do not all go to the next one.
+//! Stores the planner's targets, and starts its moves as ordinary reassignments.
 
-use ottla_proto::NodeId;
-use std::collections::BTreeMap;
+use super::assignment::Assignment;
+use super::balance::go_home;
+use super::brokers::current_broker;
+use super::chosen::check_min_isr;
+use super::draft::Draft;
+use super::members::unknown;
+use super::partitions::change_partitions_of;
+use super::placement_command::{AlterAutopilot, PlacementCommand};
+use super::reassign::move_one;
+use super::topics::{replication_factor, unknown_topic};
+use crate::image::Image;
+use crate::planner::initial::candidates;
+use crate::planner::{Move, outages};
+use crate::records::{FeatureLevel, MAX_NODE_MS, MoveReason, PlacementChanged};
+use ottla_proto::v1::ErrorReason;
+use ottla_proto::{ApiError, NodeId};
+use std::collections::BTreeSet;
 
-/// A broker that can be given replicas.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Candidate {
-    pub(super) node: NodeId,
-    pub(super) rack: Option<String>,
-    pub(super) active: bool,
-}
-
-/// One rack: nodes in their current order.
-#[derive(Clone, Debug, Default)]
-struct Rack {
-    active: Vec<NodeId>,
-    inactive: Vec<NodeId>,
-}
-
-/// The replicas of each partition.
-///
-/// At least one candidate must be active, and there must be as many candidates
-/// as replicas; the caller has checked both.
-pub(super) fn place(
-    candidates: &[Candidate],
-    partitions: u32,
-    replication_factor: usize,
-    seed: u64,
-) -> Vec<Vec<NodeId>> {
-    let active = candidates.iter().filter(|candidate| candidate.active).count();
-    assert!(active > 0, "somebody must be able to lead");
-    assert!(replication_factor <= candidates.len(), "one replica for each node at most");
-    let mut racks = by_rack(candidates);
-    let mut numbers = Numbers(seed);
-    let mut turn = 0;
-    let mut placed = Vec::new();
-    for _ in 0..partitions {
-        if turn == 0 {
-            redraw(&mut racks, &mut numbers);
+pub(super) fn run(draft: &mut Draft, command: &PlacementCommand) -> Result<(), ApiError> {
+    let image = &draft.image().clone();
+    let placement = &image.placement;
+    match command {
+        PlacementCommand::Configure(request) => draft.extend(configure(image, request)?),
+        PlacementCommand::SetReplicationFactor { topic, factor } => {
+            let topic = image.topic_by_name(topic).ok_or_else(|| unknown_topic(topic))?;
+            if *factor == 0 {
+                return Err(ApiError::new(
+                    ErrorReason::InvalidReplicationFactor,
+                    "a partition needs at least one replica",
+                ));
+            }
+            check_min_isr(&topic.config, replication_factor(*factor, &candidates(image))?)?;
+            draft
+                .extend(placement.edit_topic(topic.id, |it| it.replication_factor = Some(*factor)));
         }
-        placed.push(place_one(&racks, turn, replication_factor));
-        turn = (turn + 1) % active;
-    }
-    placed
-}
-
-/// Chooses the node that replaces a leaving replica: in a rack without any of the `kept`
-/// replicas, if there is one; of these the node with the fewest replicas. `None`: every
-/// candidate already has a replica.
-pub(super) fn replacement(
-    candidates: &[Candidate],
-    kept: &[(NodeId, Option<String>)],
-    load: impl Fn(NodeId) -> usize,
-) -> Option<NodeId> {
-    let free = |candidate: &&Candidate| kept.iter().all(|(node, _)| *node != candidate.node);
-    let taken = |candidate: &Candidate| kept.iter().any(|(_, rack)| *rack == candidate.rack);
-    let best = candidates.iter().filter(free);
-    best.min_by_key(|c| (taken(c), load(c.node), c.node)).map(|candidate| candidate.node)
-}
-
-fn by_rack(candidates: &[Candidate]) -> Vec<Rack> {
-    let mut racks: BTreeMap<Option<&str>, Rack> = BTreeMap::new();
-    for candidate in candidates {
-        let rack = racks.entry(candidate.rack.as_deref()).or_default();
-        let list = if candidate.active { &mut rack.active } else { &mut rack.inactive };
-        list.push(candidate.node);
-    }
-    racks.into_values().collect()
-}
-
-fn redraw(racks: &mut [Rack], numbers: &mut Numbers) {
-    for rack in racks.iter_mut() {
-        numbers.shuffle(&mut rack.active);
-        numbers.shuffle(&mut rack.inactive);
-    }
-    numbers.shuffle(racks);
-}
-
-fn place_one(racks: &[Rack], turn: usize, replication_factor: usize) -> Vec<NodeId> {
-    // The n-th round of a rack starts with its n-th broker.
-    let lap = turn / racks.len();
-    let mut queues: Vec<_> = racks.iter().map(|rack| rack.queue(lap)).collect();
-    let in_turn = |step: usize| (turn + step) % racks.len();
-    let first = (0..racks.len())
-        .map(in_turn)
-        .find(|&rack| !racks[rack].active.is_empty())
-        .expect("the caller has an active broker");
-    let mut replicas: Vec<NodeId> = queues[first].next().into_iter().collect();
-    let mut rack = first;
-    while replicas.len() < replication_factor {
-        rack = (rack + 1) % racks.len();
-        replicas.extend(queues[rack].next());
-    }
-    replicas
-}
-
-impl Rack {
-    /// Its brokers, active ones first, each list rotated by `lap`.
-    fn queue(&self, lap: usize) -> impl Iterator<Item = NodeId> {
-        rotated(&self.active, lap).chain(rotated(&self.inactive, lap))
-    }
-}
-
-fn rotated(nodes: &[NodeId], by: usize) -> impl Iterator<Item = NodeId> {
-    let start = by.checked_rem(nodes.len()).unwrap_or(0);
-    nodes.iter().cycle().skip(start).take(nodes.len()).copied()
-}
-
-/// SplitMix64: a few arithmetic steps give well-mixed numbers from any seed.
-struct Numbers(u64);
-
-impl Numbers {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    /// Fisher–Yates. The bias of the remainder is below 2^-50 for any list
-    /// that fits into memory.
-    fn shuffle<T>(&mut self, list: &mut [T]) {
-        for end in (1..list.len()).rev() {
-            let pick = self.next() % (end as u64 + 1);
-            list.swap(end, usize::try_from(pick).expect("at most the length of a list"));
+        PlacementCommand::StartRebalance { without } => {
+            check_rebalance(image, without)?;
+            draft.extend(placement.edit_cluster(|it| it.rebalance = Some(without.clone())));
         }
+        PlacementCommand::ReportPressure { node_id, broker_epoch, pressure } => {
+            current_broker(image, *node_id, *broker_epoch)?;
+            draft.extend(placement.edit_node(*node_id, |it| it.pressure = pressure.clone()));
+            change_partitions_of(draft, *node_id, None);
+        }
+        PlacementCommand::Observe { now_ms } => draft.extend(observations(image, *now_ms)),
+        PlacementCommand::StartMoves(moves) => moves.iter().for_each(|it| start(draft, it)),
+    }
+    Ok(())
+}
+
+/// The image after a command, whatever the feature level allows.
+pub(crate) fn preview(image: &Image, command: &PlacementCommand) -> Result<Image, ApiError> {
+    let mut draft = Draft::on(image);
+    run(&mut draft, command).map(|()| draft.finish().1)
+}
+
+fn configure(image: &Image, request: &AlterAutopilot) -> Result<Vec<PlacementChanged>, ApiError> {
+    if request
+        .heal_after_ms
+        .iter()
+        .chain(&request.balance_after_ms)
+        .any(|it| !(1000..=MAX_NODE_MS).contains(it))
+    {
+        return Err(ApiError::invalid(
+            "the delays of healing and balancing must be between a second and a year",
+        ));
+    }
+    let mut records = Vec::from_iter(image.placement.edit_cluster(|it| {
+        it.rebalance.take_if(|_| request.ends_rebalance);
+        it.mode = request.mode.unwrap_or(it.mode);
+        it.heal_after_ms = request.heal_after_ms.unwrap_or(it.heal_after_ms);
+        it.balance_after_ms = request.balance_after_ms.unwrap_or(it.balance_after_ms);
+    }));
+    if let Some((node, until_ms)) = request.maintenance {
+        image.brokers.get(&node).ok_or_else(|| unknown(node))?;
+        records.extend(image.placement.edit_node(node, |it| it.maintenance_until_ms = until_ms));
+    }
+    if let Some(name) = &request.unpin_topic {
+        let topic = image.topic_by_name(name).ok_or_else(|| unknown_topic(name))?;
+        records.extend(image.placement.edit_topic(topic.id, |it| it.pinned.clear()));
+    }
+    Ok(records)
+}
+
+fn check_rebalance(image: &Image, without: &BTreeSet<NodeId>) -> Result<(), ApiError> {
+    if let Some(node) = without.iter().find(|it| !image.brokers.contains_key(*it)) {
+        return Err(unknown(*node));
+    }
+    match candidates(image).iter().find(|it| !it.active && !without.contains(&it.node)) {
+        Some(down) => Err(ApiError::invalid(format!(
+            "node {0} is unavailable: restart it, or move its replicas elsewhere with `ottla cluster rebalance --without {0}`",
+            down.node
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// The records for outages that have started or ended, and for replication factors that are reached.
+pub(crate) fn observations(image: &Image, now_ms: i64) -> Vec<PlacementChanged> {
+    if image.feature_level < FeatureLevel::AUTOPILOT {
+        return Vec::new();
+    }
+    let placement = &image.placement;
+    let nodes = image.brokers.keys().filter_map(|&node| {
+        placement.edit_node(node, |it| it.outage = outages::current(image, node, now_ms))
+    });
+    let topics = placement.topics.keys().filter_map(|&topic| {
+        let factor = placement.target_factor(topic)?;
+        let is_reached = image
+            .partitions_of(topic)
+            .all(|(_, it)| it.reassignment.is_none() && it.replicas.len() == factor);
+        (is_reached && !image.is_restorable(topic))
+            .then(|| placement.edit_topic(topic, |it| it.replication_factor = None))?
+    });
+    nodes.chain(topics).collect()
+}
+
+fn start(draft: &mut Draft, planned: &Move) {
+    let (image, id) = (&draft.image().clone(), planned.partition);
+    let Some(partition) =
+        image.partitions.get(&id).filter(|it| it.partition_epoch == planned.epoch)
+    else {
+        return;
+    };
+    let mut added = planned.to.iter().filter(|it| !partition.replicas.contains(it));
+    if added.any(|it| !image.is_active(*it) || image.draining.contains(it)) {
+        return;
+    }
+    let reason = planned.reason.filter(|_| image.feature_level >= FeatureLevel::AUTOPILOT);
+    if move_one(draft, id, &Assignment::on_the_way(partition, &planned.to, reason))
+        && planned.reason.is_some_and(MoveReason::is_optional)
+    {
+        // Only a requested rebalance moves a pinned partition, and it replaces the earlier choice.
+        draft.extend(image.placement.edit_topic(id.topic, |it| _ = it.pinned.remove(&id.index)));
+        draft.extend(go_home(draft.image(), id, &draft.image().partitions[&id]));
     }
 }

@@ -21,7 +21,7 @@
 //! - A reassignment does not complete while its leader is recovering: the replicas that leave
 //!   may have records that the leader lacks.
 
-use super::chosen::{check_target, invalid};
+use super::chosen::{check_target, invalid, pin};
 use super::draft::Draft;
 use super::partitions::{PartitionTarget, partition_change};
 use super::topics::{partition_of, unknown_topic};
@@ -44,9 +44,12 @@ pub(super) fn begin(draft: &mut Draft, request: &Reassign) -> Result<Reply, ApiE
         }
         check_target(draft.image(), &topic, &name, to)?;
         check_not_drained(draft.image(), &partition, &name, to)?;
-        wanted.push((id, Assignment::on_the_way(&partition, to)));
+        wanted.push((id, Assignment::on_the_way(&partition, to, None)));
     }
     let (planned, changed) = carry_out(draft, &topic, &wanted, request.validate_only)?;
+    if !request.validate_only {
+        pin(draft, topic.id, &request.partitions);
+    }
     Ok(Reply::Reassigned { planned, changed })
 }
 
@@ -64,6 +67,11 @@ pub(super) fn cancel(draft: &mut Draft, request: &CancelReassignment) -> Result<
         .map(|(id, partition)| (id, Assignment::back(partition)))
         .collect();
     let (planned, cancelled) = carry_out(draft, &topic, &wanted, false)?;
+    if request.partitions.is_empty() {
+        draft.extend(
+            draft.image().placement.edit_topic(topic.id, |it| it.replication_factor = None),
+        );
+    }
     Ok(Reply::ReassignmentCancelled { planned, cancelled })
 }
 

@@ -82,6 +82,7 @@ fn subject(command: &Command) -> Option<String> {
         Command::ElectLeader(request) => {
             format!("elect a leader of {}-{}", request.topic, request.partition)
         }
+        Command::Placement(_) => "change the targets of the autopilot".to_owned(),
         Command::Drain { node_id } => format!("drain node {node_id}"),
         Command::CancelDrain { node_id } => format!("stop draining node {node_id}"),
         Command::UpgradeFeatures { level: Some(level) } => {
@@ -106,7 +107,6 @@ fn subject(command: &Command) -> Option<String> {
         | Command::RecordVoterDirectory { .. }
         | Command::RetireDirectory { .. }
         | Command::RemoveNode { .. }
-        | Command::ContinueDrains
         | Command::FinishLeftOver
         | Command::BalanceLeaders
         | Command::Mirror(_)
@@ -163,6 +163,7 @@ fn repeated(
             return Ok(Reply::UserAltered { name: name.clone(), user: user.unwrap_or_default() });
         }
         Command::AlterGroupConfig(_) => return Ok(Reply::GroupConfigAltered),
+        Command::Placement(_) => return Ok(Reply::PlacementChanged),
         Command::PurgeTopic(_) => return Ok(Reply::TopicPurged),
         Command::DeleteUser { .. } => return Ok(Reply::UserDeleted),
         Command::AlterAcls(AlterAcls { add, remove }) => {

@@ -3,9 +3,9 @@
 use super::RestoredTopic;
 use super::access::{MAX_ACLS, MAX_USERS};
 use super::draft::Draft;
-use super::placement::place;
-use super::topics::{candidates, check_topic_name, first_state, replication_factor};
-use crate::image::{Partition, Topic, partition_creation};
+use super::topics::{check_topic_name, create_partitions, first_state, replication_factor};
+use crate::image::{Partition, Topic};
+use crate::planner::initial::{candidates, place};
 use crate::records::{MetadataRecord as Record, RemoteChanged, RemoteLog, Tiering};
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, MetadataOffset, PartitionId};
@@ -33,7 +33,7 @@ pub(super) fn topic(draft: &mut Draft, restored: RestoredTopic) -> Result<(), Ap
     for ((index, replicas), (leader_epoch, log)) in (0..).zip(assignments).zip(partitions) {
         let id = PartitionId { topic: id, index };
         let state = Partition { leader_epoch, ..first_state(&image, replicas) };
-        draft.push(partition_creation(id, &state));
+        create_partitions(draft, id.topic, index, &[state]);
         if let Some(log) = log {
             let is_restoring = tiering == Tiering::Copy && log.manifest.is_some();
             let log = RemoteLog { is_restoring, last_epoch: None, copy: Default::default(), ..log };

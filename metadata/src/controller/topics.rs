@@ -1,11 +1,14 @@
 //! Creates topics, and changes their options.
 
-use super::chosen::{check_min_isr, chosen};
+use super::chosen::{check_min_isr, chosen, pin};
 use super::draft::Draft;
-use super::partitions::{change_partitions_where, forget_eligible_of};
-use super::placement::{Candidate, place};
+use super::partitions::{
+    PartitionTarget, change_partitions_where, forget_eligible_of, partition_change,
+};
 use super::{AlterTopicConfig, CreateTopic, PlannedTopic, Reply, tiering};
 use crate::image::{Image, Partition, Topic, partition_creation};
+use crate::planner::initial::{Candidate, candidates, place};
+use crate::planner::redundancy::DEFAULT_REPLICATION_FACTOR;
 use crate::records::{
     ConfigError, DEFAULT_PARTITIONS, KEY_INDEX, KeyIndex, MAX_PARTITIONS_PER_TOPIC, TopicConfig,
     TopicConfigChanged,
@@ -28,9 +31,6 @@ const COORDINATORS: u32 = 16;
 
 /// Their options that cannot be changed.
 const FIXED: [(&str, &str); 2] = [("cleanup.policy", "compact"), ("durability", "disk")];
-
-/// Default number of replicas, if there are as many nodes.
-pub const DEFAULT_REPLICATION_FACTOR: u32 = 3;
 
 /// Checks a name for a topic of a user.
 ///
@@ -61,6 +61,7 @@ pub(super) fn create(draft: &mut Draft, request: &CreateTopic) -> Result<Reply, 
     let planned = plan(draft.image(), request)?;
     if !request.validate_only {
         write_down(draft, &planned);
+        pin(draft, planned.topic.id, &request.assignments);
     }
     Ok(Reply::TopicCreated(planned))
 }
@@ -88,7 +89,11 @@ pub(super) fn alter_config(
     let partitions: Vec<Partition> =
         image.partitions_of(topic.id).map(|(_, partition)| Partition::clone(partition)).collect();
     if config.options().min_insync_replicas != topic.config.options().min_insync_replicas {
-        let fewest = partitions.iter().map(|partition| partition.target().len()).min();
+        let fewest = partitions
+            .iter()
+            .map(|partition| partition.target().len())
+            .chain(image.placement.target_factor(topic.id))
+            .min();
         check_min_isr(&config, fewest.unwrap_or(0))?;
     }
     let planned =
@@ -245,25 +250,14 @@ pub(super) fn replication_factor(asked: u32, candidates: &[Candidate]) -> Result
     Ok(asked)
 }
 
-/// Every registered broker except those that are being drained.
-pub(super) fn candidates(image: &Image) -> Vec<Candidate> {
-    image
-        .brokers
-        .values()
-        .filter(|broker| !image.draining.contains(&broker.node_id))
-        .map(|broker| Candidate {
-            node: broker.node_id,
-            rack: broker.rack.clone(),
-            active: broker.is_active(),
-        })
-        .collect()
-}
-
 /// The initial state. All active replicas are in sync, because there are no records yet.
 pub(super) fn first_state(image: &Image, replicas: Vec<NodeId>) -> Partition {
     let isr: Vec<NodeId> = replicas.iter().copied().filter(|&node| image.is_active(node)).collect();
     Partition {
-        leader: isr.first().copied(),
+        leader: isr
+            .iter()
+            .copied()
+            .min_by_key(|node| image.placement.pressure(*node).is_some_and(|it| it.is_full)),
         isr,
         elr: Vec::new(),
         last_known_elr: Vec::new(),
@@ -291,6 +285,15 @@ pub(super) fn create_partitions(
     partitions: &[Partition],
 ) {
     for (index, partition) in (from..).zip(partitions) {
-        draft.push(partition_creation(PartitionId { topic, index }, partition));
+        let id = PartitionId { topic, index };
+        draft.push(partition_creation(id, partition));
+        if partition.isr.iter().any(|node| draft.image().lacks_space(*node, id)) {
+            draft.extend(partition_change(
+                draft.image(),
+                id,
+                partition,
+                &PartitionTarget::none(partition),
+            ));
+        }
     }
 }

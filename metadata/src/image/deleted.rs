@@ -98,6 +98,7 @@ impl Image {
             remove_range(&mut self.markers, marker_keys(record.id, 0, u32::MAX));
         }
         if !self.retains(record.id) {
+            self.placement.topics.remove(&record.id);
             let id = |index| PartitionId { topic: record.id, index };
             remove_range(&mut self.losses.0, id(0)..=id(u32::MAX));
         }

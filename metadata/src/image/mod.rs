@@ -9,6 +9,7 @@ mod history;
 mod losses;
 mod mirrors;
 mod offline;
+mod placement;
 mod remote;
 mod replay;
 mod settings;
@@ -21,6 +22,7 @@ pub use history::History;
 pub(crate) use history::{Position, RecentHistory};
 pub use losses::Losses;
 pub use mirrors::Mirrors;
+pub use placement::Placement;
 pub use remote::Remote;
 pub use replay::ReplayError;
 pub use settings::Settings;
@@ -82,6 +84,7 @@ pub struct Image {
     pub markers: OrdMap<(PartitionId, MetadataOffset), bytes::Bytes>,
     pub losses: Losses,
     pub history: History,
+    pub placement: Placement,
 }
 
 /// A registered broker: its registration record, updated by the later records about it.

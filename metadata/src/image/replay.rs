@@ -118,6 +118,10 @@ impl Image {
                 self.replay_history(*r);
                 Ok(())
             }
+            MetadataRecord::PlacementChanged(r) => {
+                self.placement.replay(r);
+                Ok(())
+            }
             MetadataRecord::RemoteChanged(r) => self.replay_remote(r),
             MetadataRecord::SnapshotEnded(_) => unreachable!("handled by the caller"),
         }
@@ -179,6 +183,7 @@ impl Image {
             return Err(format!("broker {node_id} was removed and has a replica of {id}"));
         }
         self.brokers.remove(&node_id);
+        self.placement.nodes.remove(&node_id);
         self.offline_replicas.remove(&node_id);
         self.draining.remove(&node_id);
         Ok(())

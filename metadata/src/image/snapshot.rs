@@ -72,6 +72,7 @@ impl Image {
                 LossesChanged { partition, losses: losses.clone() }.into()
             }))
             .chain(self.history.iter().map(|(&from, &id)| HistoryExtended { from, id }.into()))
+            .chain(self.placement.to_records().map(Into::into))
             .chain(end)
             .collect()
     }

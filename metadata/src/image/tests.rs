@@ -86,7 +86,7 @@ fn request(id: u128) -> RequestCarriedOut {
 
 /// Partition 0 is to be moved, its replicas left as they are.
 fn moving(from: &[u64], to: &[u64]) -> PartitionChanged {
-    let moving = Reassignment { from: nodes(from), to: nodes(to) };
+    let moving = Reassignment { from: nodes(from), to: nodes(to), reason: None };
     PartitionChanged { reassignment: Some(ReassignmentChange::UnderWay(moving)), ..change(0) }
 }
 

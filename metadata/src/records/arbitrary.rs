@@ -177,7 +177,11 @@ fn leadership() -> impl Strategy<Value = Leadership> {
 }
 
 fn reassignment() -> impl Strategy<Value = Reassignment> {
-    (nodes(), nodes()).prop_map(|(from, to)| Reassignment { from, to })
+    (nodes(), nodes(), any::<bool>()).prop_map(|(from, to, heals)| Reassignment {
+        from,
+        to,
+        reason: heals.then_some(super::MoveReason::Heal),
+    })
 }
 
 fn partition_created() -> impl Strategy<Value = MetadataRecord> {
@@ -440,6 +444,10 @@ pub(crate) fn record() -> impl Strategy<Value = MetadataRecord> {
         ),
         mirror().prop_map(MetadataRecord::from),
         remote().prop_map(MetadataRecord::from),
+        (partition_id(), any::<Option<u32>>()).prop_map(|(id, replication_factor)| {
+            let value = super::TopicPlacement { replication_factor, pinned: [id.index].into() };
+            super::PlacementChanged::Topic(id.topic, value).into()
+        }),
         any::<(u64, u64)>().prop_map(|(from, id)| super::HistoryExtended {
             from: MetadataOffset(from),
             id

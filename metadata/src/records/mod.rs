@@ -27,6 +27,7 @@ mod loss;
 mod mirror;
 mod overrides;
 mod partition;
+mod placement;
 mod producer_ids;
 mod remote;
 mod request;
@@ -67,6 +68,10 @@ pub use mirror::{
 pub use overrides::{ConfigChanged, ConfigResource};
 pub use partition::{
     Leadership, PartitionChanged, PartitionCreated, Reassignment, ReassignmentChange,
+};
+pub use placement::{
+    AutopilotMode, ClusterPlacement, DiskPressure, MoveReason, NodePlacement, Outage,
+    PlacementChanged, TopicPlacement,
 };
 pub use producer_ids::ProducerIdsAllocated;
 pub use remote::{
@@ -152,6 +157,9 @@ const SAFE_RECOVERY_VERSION: u8 = 14;
 /// First version with history ids, accepted losses and single stored markers.
 const LOSS_TRACKING_VERSION: u8 = 15;
 
+/// First version with targets for the planner, and with the reasons of its moves.
+const AUTOPILOT_VERSION: u8 = 15;
+
 /// One record of the metadata log.
 ///
 /// Inside other messages it is serialised as the byte string of [`encode`](Self::encode), so
@@ -221,6 +229,8 @@ pub enum MetadataRecord {
     LossesChanged(LossesChanged),
     /// Another controller has started to write.
     HistoryExtended(HistoryExtended),
+    /// A target or constraint of the planner changed.
+    PlacementChanged(PlacementChanged),
     /// Last record of a snapshot.
     SnapshotEnded(SnapshotEnded),
 }
@@ -290,6 +300,16 @@ impl MetadataRecord {
             Self::MarkersChanged(_) | Self::LossesChanged(_) | Self::HistoryExtended(_) => {
                 LOSS_TRACKING_VERSION
             }
+            Self::PlacementChanged(_)
+            | Self::PartitionCreated(PartitionCreated {
+                reassignment: Some(Reassignment { reason: Some(_), .. }),
+                ..
+            })
+            | Self::PartitionChanged(PartitionChanged {
+                reassignment:
+                    Some(ReassignmentChange::UnderWay(Reassignment { reason: Some(_), .. })),
+                ..
+            }) => AUTOPILOT_VERSION,
             Self::DeletedTopicChanged(_) => SAFE_RECOVERY_VERSION,
             Self::TopicCreated(record) if record.renamed.is_some() => SAFE_RECOVERY_VERSION,
             _ if options.is_some_and(|it| {
@@ -449,6 +469,7 @@ from_each!(
     MarkersChanged,
     LossesChanged,
     HistoryExtended,
+    PlacementChanged,
     PartitionCreated,
     PartitionChanged,
     VoterDirectoryRecorded,

@@ -1,5 +1,6 @@
 //! Records about partitions.
 
+use super::MoveReason;
 use ottla_proto::{LeaderEpoch, NodeId, PartitionEpoch, PartitionId};
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +47,9 @@ pub struct Reassignment {
     pub from: Vec<NodeId>,
     /// The new assignment.
     pub to: Vec<NodeId>,
+    /// `None` if an operator chose the replicas, and below feature level 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<MoveReason>,
 }
 
 impl Reassignment {

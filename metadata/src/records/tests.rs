@@ -276,7 +276,7 @@ fn a_topic_that_grows_takes_a_version_of_its_own() {
 #[test]
 fn reassignments_take_a_version_of_their_own() {
     let MetadataRecord::PartitionChanged(plain) = sample() else { panic!("it is a change") };
-    let moving = Reassignment { from: vec![NodeId(1)], to: vec![NodeId(2)] };
+    let moving = Reassignment { from: vec![NodeId(1)], to: vec![NodeId(2)], reason: None };
     let changes = [
         PartitionChanged { replicas: Some(vec![NodeId(1)]), ..plain.clone() },
         PartitionChanged { reassignment: Some(ReassignmentChange::Ended), ..plain.clone() },

@@ -9,11 +9,12 @@ use crate::quorum::storage::snapshot::{self, SnapshotBytes};
 use crate::quorum::storage::state_machine::StateMachine;
 use crate::quorum::types::{Entry, LeaderId, LogId, Membership, Proposal, TypeConfig, Vote};
 use crate::records::{
-    AclAdded, AclRemoved, BrokerDraining, BrokerRegistered, DecoyKeyDrawn, FeatureLevel,
-    FeatureLevelFinalised, FeatureLevels, GroupConfig, GroupConfigChanged, MetadataRecord,
-    MirrorChanged, MirrorCheckpoint, MirrorLink, MirroredTopic, PartitionCreated,
-    ProducerIdsAllocated, Reassignment, ReplicasOffline, RequestCarriedOut, TopicConfig,
-    TopicCreated, TopicDeleted, UserChanged, UserDeleted, VoterDirectoryRecorded,
+    AclAdded, AclRemoved, BrokerDraining, BrokerRegistered, ClusterPlacement, DecoyKeyDrawn,
+    FeatureLevel, FeatureLevelFinalised, FeatureLevels, GroupConfig, GroupConfigChanged,
+    MetadataRecord, MirrorChanged, MirrorCheckpoint, MirrorLink, MirroredTopic, NodePlacement,
+    PartitionCreated, PlacementChanged, ProducerIdsAllocated, Reassignment, ReplicasOffline,
+    RequestCarriedOut, TopicConfig, TopicCreated, TopicDeleted, TopicPlacement, UserChanged,
+    UserDeleted, VoterDirectoryRecorded,
 };
 use crate::{MemoryDatabases, MetadataDir};
 use openraft::entry::RaftEntry;
@@ -187,6 +188,7 @@ async fn every_kind_of_fact_survives_a_restart() {
         recovering: true,
         unclean_epoch: None,
         reassignment: Some(Reassignment {
+            reason: None,
             from: vec![NodeId(2), NodeId(3)],
             to: vec![NodeId(1), NodeId(2)],
         }),
@@ -255,6 +257,21 @@ async fn every_kind_of_fact_survives_a_restart() {
         group_config(Some(5_000)),
         group_config(Some(6_000)),
         group_config(None),
+        PlacementChanged::Cluster(ClusterPlacement { heal_after_ms: 1, ..Default::default() })
+            .into(),
+        PlacementChanged::Node(
+            node_id,
+            NodePlacement { maintenance_until_ms: Some(1), ..Default::default() },
+        )
+        .into(),
+        PlacementChanged::Topic(
+            topic(),
+            TopicPlacement { replication_factor: Some(2), pinned: [0].into() },
+        )
+        .into(),
+        PlacementChanged::Cluster(Default::default()).into(),
+        PlacementChanged::Node(node_id, Default::default()).into(),
+        PlacementChanged::Topic(topic(), Default::default()).into(),
     ];
     let mut applied = Applied::default();
     for record in history {

@@ -889,6 +889,18 @@ pub struct ReportLogsRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportLogsResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportUsageRequest {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    #[prost(uint64, tag = "2")]
+    pub broker_epoch: u64,
+    /// A `UsageReport` as MessagePack.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub report: ::prost::bytes::Bytes,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportUsageResponse {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AllocateProducerIdsRequest {
     #[prost(uint64, tag = "1")]
@@ -917,7 +929,7 @@ pub struct AdministerRequest {
     /// As the node got it.
     #[prost(
         oneof = "administer_request::Call",
-        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 11, 12, 13, 30, 31, 32, 40, 50, 80, 70, 71, 72, 14"
+        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 26, 27, 28, 11, 12, 13, 30, 31, 32, 40, 50, 80, 70, 71, 72, 14"
     )]
     pub call: ::core::option::Option<administer_request::Call>,
     /// The metadata from which the node derived the call. The controller rejects the call if that has
@@ -953,6 +965,12 @@ pub mod administer_request {
         UpgradeFeatures(super::super::super::v1::UpgradeFeaturesRequest),
         #[prost(message, tag = "25")]
         DrainNode(super::super::super::v1::DrainNodeRequest),
+        #[prost(message, tag = "26")]
+        DescribeAutopilot(super::super::super::v1::DescribeAutopilotRequest),
+        #[prost(message, tag = "27")]
+        AlterAutopilot(super::super::super::v1::AlterAutopilotRequest),
+        #[prost(message, tag = "28")]
+        StartMoves(super::super::super::v1::StartMovesRequest),
         #[prost(message, tag = "11")]
         ReassignPartitions(super::super::super::v1::ReassignPartitionsRequest),
         #[prost(message, tag = "12")]
@@ -1001,7 +1019,7 @@ pub struct AdministerResponse {
     /// Of the same kind as the call.
     #[prost(
         oneof = "administer_response::Answer",
-        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 11, 12, 13, 30, 31, 32, 40, 50, 80, 70, 71, 72, 14"
+        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 26, 27, 28, 11, 12, 13, 30, 31, 32, 40, 50, 80, 70, 71, 72, 14"
     )]
     pub answer: ::core::option::Option<administer_response::Answer>,
 }
@@ -1032,6 +1050,12 @@ pub mod administer_response {
         UpgradeFeatures(super::super::super::v1::UpgradeFeaturesResponse),
         #[prost(message, tag = "25")]
         DrainNode(super::super::super::v1::DrainNodeResponse),
+        #[prost(message, tag = "26")]
+        DescribeAutopilot(super::super::super::v1::DescribeAutopilotResponse),
+        #[prost(message, tag = "27")]
+        AlterAutopilot(super::super::super::v1::AlterAutopilotResponse),
+        #[prost(message, tag = "28")]
+        StartMoves(super::super::super::v1::StartMovesResponse),
         #[prost(message, tag = "11")]
         ReassignPartitions(super::super::super::v1::ReassignPartitionsResponse),
         #[prost(message, tag = "12")]
@@ -1253,6 +1277,17 @@ pub mod controller_service_client {
             let path = "/ottla.internal.v1.ControllerService/ReportLogs";
             crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
+        /// The caller's free space, and the sizes and traffic of its replicas.
+        pub async fn report_usage(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReportUsageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportUsageResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.internal.v1.ControllerService/ReportUsage";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
         /// Ids for the producers that ask the caller for one.
         pub async fn allocate_producer_ids(
             &mut self,
@@ -1350,6 +1385,14 @@ pub mod controller_service_server {
             request: tonic::Request<super::ReportLogsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ReportLogsResponse>,
+            tonic::Status,
+        >;
+        /// The caller's free space, and the sizes and traffic of its replicas.
+        async fn report_usage(
+            &self,
+            request: tonic::Request<super::ReportUsageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReportUsageResponse>,
             tonic::Status,
         >;
         /// Ids for the producers that ask the caller for one.
@@ -1536,6 +1579,13 @@ pub mod controller_service_server {
                         max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
                     crate::unary::serve(config, req, &self.inner, |it, req| it.report_logs(req))
+                }
+                "/ottla.internal.v1.ControllerService/ReportUsage" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.report_usage(req))
                 }
                 "/ottla.internal.v1.ControllerService/AllocateProducerIds" => {
                     let config = crate::unary::ServerConfig {

@@ -3982,6 +3982,140 @@ pub struct DrainNodeResponse {
     #[prost(uint32, tag = "4")]
     pub taken_back: u32,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeAutopilotRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeAutopilotResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(enumeration = "AutopilotMode", tag = "2")]
+    pub mode: i32,
+    #[prost(uint64, tag = "3")]
+    pub heal_after_ms: u64,
+    #[prost(uint64, tag = "4")]
+    pub balance_after_ms: u64,
+    /// At most 10,000: running, then blocked, then planned ones.
+    #[prost(message, repeated, tag = "5")]
+    pub moves: ::prost::alloc::vec::Vec<PlannedMove>,
+    /// Why balancing waits. Empty if it does not.
+    #[prost(string, tag = "6")]
+    pub balance_obstacle: ::prost::alloc::string::String,
+    /// Whether a requested rebalance is unfinished.
+    #[prost(bool, tag = "7")]
+    pub is_rebalancing: bool,
+    /// The targets of unfinished changes of replication factor, by topic.
+    #[prost(map = "string, uint32", tag = "8")]
+    pub target_factors: ::std::collections::HashMap<::prost::alloc::string::String, u32>,
+    /// The number of partitions that an operator has placed, by topic.
+    #[prost(map = "string, uint32", tag = "9")]
+    pub pinned_partitions: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        u32,
+    >,
+    /// When the maintenance of each node ends, in milliseconds since the Unix epoch.
+    #[prost(map = "uint64, int64", tag = "10")]
+    pub maintenance_until_ms: ::std::collections::HashMap<u64, i64>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PlannedMove {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// Replicas, the preferred leader first. `to` is empty if the move has no target yet.
+    #[prost(uint64, repeated, tag = "3")]
+    pub from: ::prost::alloc::vec::Vec<u64>,
+    #[prost(uint64, repeated, tag = "4")]
+    pub to: ::prost::alloc::vec::Vec<u64>,
+    /// `heal`, `drain`, `replication-factor`, `space`, `rack`, `balance`, `leader` or `manual`.
+    #[prost(string, tag = "5")]
+    pub reason: ::prost::alloc::string::String,
+    /// What remains to be copied, as of a few seconds ago.
+    #[prost(uint64, tag = "6")]
+    pub bytes: u64,
+    #[prost(bool, tag = "7")]
+    pub is_running: bool,
+    /// Why the move cannot start or finish. Empty if it can.
+    #[prost(string, tag = "8")]
+    pub obstacle: ::prost::alloc::string::String,
+}
+/// An absent field changes nothing.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterAutopilotRequest {
+    #[prost(enumeration = "AutopilotMode", tag = "1")]
+    pub mode: i32,
+    /// How long a replica must be unavailable before it is rebuilt elsewhere.
+    #[prost(uint64, optional, tag = "2")]
+    pub heal_after_ms: ::core::option::Option<u64>,
+    /// How long the same nodes must run before balancing starts.
+    #[prost(uint64, optional, tag = "3")]
+    pub balance_after_ms: ::core::option::Option<u64>,
+    /// Postpones the healing of this node for `maintenance_ms` from now. 0 ends its maintenance.
+    #[prost(uint64, optional, tag = "4")]
+    pub maintenance_node_id: ::core::option::Option<u64>,
+    #[prost(uint64, tag = "5")]
+    pub maintenance_ms: u64,
+    /// Lets the autopilot balance the partitions of this topic that an operator has placed.
+    #[prost(string, optional, tag = "6")]
+    pub unpin_topic: ::core::option::Option<::prost::alloc::string::String>,
+    /// Ends a requested rebalance.
+    #[prost(bool, tag = "7")]
+    pub cancel_rebalance: bool,
+    /// A unique 16-byte ID. Retries with the same ID are deduplicated.
+    #[prost(bytes = "bytes", tag = "8")]
+    pub request_id: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AlterAutopilotResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StartMovesRequest {
+    /// Returns the plan without starting it.
+    #[prost(bool, tag = "3")]
+    pub validate_only: bool,
+    /// A unique 16-byte ID. Retries with the same ID are deduplicated.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub request_id: ::prost::bytes::Bytes,
+    #[prost(oneof = "start_moves_request::Goal", tags = "1, 2")]
+    pub goal: ::core::option::Option<start_moves_request::Goal>,
+}
+/// Nested message and enum types in `StartMovesRequest`.
+pub mod start_moves_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Rebalance {
+        /// The nodes that give up all of their replicas.
+        #[prost(uint64, repeated, tag = "1")]
+        pub without: ::prost::alloc::vec::Vec<u64>,
+    }
+    /// `CancelReassignments` for the whole topic cancels it.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct ReplicationFactor {
+        #[prost(string, tag = "1")]
+        pub topic: ::prost::alloc::string::String,
+        #[prost(uint32, tag = "2")]
+        pub factor: u32,
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Goal {
+        #[prost(message, tag = "1")]
+        Rebalance(Rebalance),
+        #[prost(message, tag = "2")]
+        ReplicationFactor(ReplicationFactor),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct StartMovesResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The current plan, of at most 10,000 moves. The controller revises it as sizes change.
+    #[prost(message, repeated, tag = "2")]
+    pub moves: ::prost::alloc::vec::Vec<PlannedMove>,
+    /// Below feature level 7, only the next few moves start. Repeat the call until none remain.
+    #[prost(bool, tag = "3")]
+    pub needs_repeating: bool,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpgradeFeaturesRequest {
     /// 0 selects the highest level that the controller's release supports.
@@ -4240,6 +4374,39 @@ impl DataDirectoryState {
         }
     }
 }
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum AutopilotMode {
+    Unspecified = 0,
+    Off = 1,
+    /// Plans healing and balancing without starting them.
+    Advise = 2,
+    On = 3,
+}
+impl AutopilotMode {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "AUTOPILOT_MODE_UNSPECIFIED",
+            Self::Off => "AUTOPILOT_MODE_OFF",
+            Self::Advise => "AUTOPILOT_MODE_ADVISE",
+            Self::On => "AUTOPILOT_MODE_ON",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "AUTOPILOT_MODE_UNSPECIFIED" => Some(Self::Unspecified),
+            "AUTOPILOT_MODE_OFF" => Some(Self::Off),
+            "AUTOPILOT_MODE_ADVISE" => Some(Self::Advise),
+            "AUTOPILOT_MODE_ON" => Some(Self::On),
+            _ => None,
+        }
+    }
+}
 /// Generated client implementations.
 pub mod cluster_service_client {
     #![allow(
@@ -4426,6 +4593,40 @@ pub mod cluster_service_client {
             let path = "/ottla.v1.ClusterService/DrainNode";
             crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
+        /// Returns the autopilot's settings, and the moves that are running, planned or blocked.
+        pub async fn describe_autopilot(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeAutopilotRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeAutopilotResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.ClusterService/DescribeAutopilot";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        /// Atomically changes the autopilot's settings. Requires feature level 7.
+        pub async fn alter_autopilot(
+            &mut self,
+            request: impl tonic::IntoRequest<super::AlterAutopilotRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterAutopilotResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.ClusterService/AlterAutopilot";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        /// Starts a rebalance or a change of replication factor, which the controller finishes. Fails with
+        /// `INVALID_REPLICA_ASSIGNMENT` if the necessary copies do not fit.
+        pub async fn start_moves(
+            &mut self,
+            request: impl tonic::IntoRequest<super::StartMovesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::StartMovesResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.ClusterService/StartMoves";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
         /// Raises the cluster's feature level once every node's release supports it. This is irreversible.
         pub async fn upgrade_features(
             &mut self,
@@ -4541,6 +4742,31 @@ pub mod cluster_service_server {
             request: tonic::Request<super::DrainNodeRequest>,
         ) -> std::result::Result<
             tonic::Response<super::DrainNodeResponse>,
+            tonic::Status,
+        >;
+        /// Returns the autopilot's settings, and the moves that are running, planned or blocked.
+        async fn describe_autopilot(
+            &self,
+            request: tonic::Request<super::DescribeAutopilotRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeAutopilotResponse>,
+            tonic::Status,
+        >;
+        /// Atomically changes the autopilot's settings. Requires feature level 7.
+        async fn alter_autopilot(
+            &self,
+            request: tonic::Request<super::AlterAutopilotRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AlterAutopilotResponse>,
+            tonic::Status,
+        >;
+        /// Starts a rebalance or a change of replication factor, which the controller finishes. Fails with
+        /// `INVALID_REPLICA_ASSIGNMENT` if the necessary copies do not fit.
+        async fn start_moves(
+            &self,
+            request: tonic::Request<super::StartMovesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::StartMovesResponse>,
             tonic::Status,
         >;
         /// Raises the cluster's feature level once every node's release supports it. This is irreversible.
@@ -4703,6 +4929,27 @@ pub mod cluster_service_server {
                         max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
                     crate::unary::serve(config, req, &self.inner, |it, req| it.drain_node(req))
+                }
+                "/ottla.v1.ClusterService/DescribeAutopilot" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.describe_autopilot(req))
+                }
+                "/ottla.v1.ClusterService/AlterAutopilot" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.alter_autopilot(req))
+                }
+                "/ottla.v1.ClusterService/StartMoves" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.start_moves(req))
                 }
                 "/ottla.v1.ClusterService/UpgradeFeatures" => {
                     let config = crate::unary::ServerConfig {
@@ -5527,8 +5774,12 @@ pub struct TopicSummary {
     pub topic_id: ::prost::bytes::Bytes,
     #[prost(uint32, tag = "3")]
     pub partitions: u32,
+    /// The lowest of its partitions, without replicas that are still being added.
     #[prost(uint32, tag = "4")]
     pub replication_factor: u32,
+    /// Set while a change of the replication factor is unfinished.
+    #[prost(uint32, optional, tag = "5")]
+    pub target_replication_factor: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeTopicRequest {

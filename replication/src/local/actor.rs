@@ -413,10 +413,11 @@ impl Actor {
         self.partition.directory().expect("its log is open")
     }
 
-    /// The last free bytes of a disk are reserved for internal topics.
+    /// The last free bytes of a disk are reserved for internal topics. Moves pause much earlier.
     fn lacks_room_for_copies(&self) -> bool {
-        self.context.disks.of(self.directory()).room.refuses_copies()
-            && !self.context.is_internal(self.partition.id)
+        let disk = self.context.disks.of(self.directory());
+        (disk.room.refuses_copies() && !self.context.is_internal(self.partition.id))
+            || (disk.pauses_moves() && self.is_moving())
     }
 
     fn on_done(&mut self, done: Done) {

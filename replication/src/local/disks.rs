@@ -69,7 +69,9 @@ impl Disks {
         (disks, bounded)
     }
 
-    fn look_again(&self, vfs: &dyn Vfs, directories: &DataDirs, limits: &Limits) {
+    /// Returns whether a disk has crossed a threshold.
+    fn look_again(&self, vfs: &dyn Vfs, directories: &DataDirs, limits: &Limits) -> bool {
+        let mut has_changed = false;
         for (status, disk) in directories.statuses().iter().zip(&self.0) {
             if matches!(status.state, DirectoryState::Offline { .. }) {
                 continue;
@@ -87,6 +89,7 @@ impl Disks {
             if now.room != before.room {
                 tell(&status.path, before.room, &now);
             }
+            has_changed |= now.room != before.room || now.pauses_moves() != before.pauses_moves();
             *disk.write() = now;
             if let Some(Err(error)) =
                 space.map(|it| reserve::maintain(vfs, &status.path, it, now.levels))
@@ -94,6 +97,7 @@ impl Disks {
                 tracing::debug!(path = %status.path.display(), %error, "no space is reserved");
             }
         }
+        has_changed
     }
 }
 
@@ -102,7 +106,7 @@ impl Disk {
         let Some(space) = space else { return Self::default() };
         let Limits { disk_alert_free_bytes: alert, disk_refuse_free_bytes: refuse, .. } = *limits;
         let levels = Thresholds { alert, refuse }.on(space.total);
-        Self { space: Some(space), room: room(self.room, space, levels), levels }
+        Self { space: Some(space), room: room(self.room, space, levels), levels, ..self }
     }
 }
 
@@ -160,7 +164,9 @@ pub(crate) async fn run(context: Arc<Context>) {
         let looking = Arc::clone(&context);
         let look = move || {
             let (vfs, limits) = (looking.shared.vfs(), looking.limits());
-            looking.disks.look_again(vfs, &looking.data_dirs, &limits);
+            if looking.disks.look_again(vfs, &looking.data_dirs, &limits) {
+                looking.space_changed.notify_one();
+            }
         };
         if let Err(lost) = blocking(look).await {
             tracing::error!(%lost, "free disk space is no longer monitored");
@@ -226,7 +232,7 @@ impl Context {
         }
         let statuses = self.data_dirs.statuses().into_iter().zip(log_bytes).enumerate();
         let status = |(index, (directory, log_bytes))| {
-            let Disk { space, room, levels } = self.disks.of(index);
+            let Disk { space, room, levels, .. } = self.disks.of(index);
             let set_aside_bytes = self.leaving.set_aside_bytes(index);
             let responsiveness = self.stalls.lock().of(index);
             DiskStatus {

@@ -109,7 +109,11 @@ async fn apply(
         let lists = [&change.before, &change.after];
         touched.extend(lists.into_iter().flatten().flat_map(|list| list.iter().copied()));
     }
-    let brokers: BTreeSet<NodeId> = delta.brokers.iter().map(|change| change.key).collect();
+    let mut brokers: BTreeSet<NodeId> = delta.brokers.iter().map(|change| change.key).collect();
+    let full = |image: &Image, node| {
+        image.placement.pressure(node).filter(|it| it.has_full_disk()).cloned()
+    };
+    brokers.extend(after.brokers.keys().filter(|node| full(before, **node) != full(after, **node)));
     let mut topics: BTreeSet<TopicId> = delta.topics.iter().map(|change| change.key).collect();
     topics.extend(delta.mirrored_topics.iter().map(|change| change.key));
     if !brokers.is_empty() || !topics.is_empty() {
@@ -161,7 +165,12 @@ async fn locate(
         .iter()
         .map(|&partition| {
             let isr = image.partitions.get(&partition).map(|partition| &partition.isr[..]);
-            Wanted { partition, may_be_old, sole_copy: isr == Some(&[context.node_id]) }
+            let is_copy = image
+                .partitions
+                .get(&partition)
+                .is_some_and(|it| it.adding().contains(&context.node_id));
+            let preferred = context.disks.preferred(is_copy);
+            Wanted { partition, may_be_old, sole_copy: isr == Some(&[context.node_id]), preferred }
         })
         .collect();
     let (context, image, ids) = (Arc::clone(context), image.clone(), new.clone());
@@ -245,7 +254,7 @@ pub(crate) fn view(
         Member {
             node: *node,
             broker_epoch: broker.map(|broker| broker.epoch),
-            eligible: image.can_serve(*node, id),
+            eligible: image.can_serve(*node, id) && !image.yields_isr_place(*node, id, partition),
         }
     };
     View {

@@ -20,8 +20,7 @@
 //!   take the quorum with them.
 //! - **Never refused by a threshold**: reads, administration, commits of offsets, internal
 //!   topics and their copies. They go on until the disk is really full.
-//! - **Leaderships do not move.** Where partitions are spread evenly, other nodes have as
-//!   little room, and what the leader refuses need not be copied later.
+//! - **The controller moves leaderships** off a disk that rejects writes, if other replicas have space.
 //!
 //! Not its job: asking the disk, and refusing anything ([`crate::disks`]).
 

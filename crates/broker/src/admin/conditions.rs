@@ -18,7 +18,10 @@ impl Broker {
         let mut add = |condition: Condition, messages: Vec<String>| {
             all.extend(messages.into_iter().map(|message| condition.with(message)));
         };
-        let stalled = self.replicas.stalled_partitions();
+        // A node without its roles may not have learned that other nodes lead its partitions.
+        let is_deposed =
+            matches!(*self.standing.borrow(), Standing::Sidelined(_) | Standing::CutOff);
+        let stalled = if is_deposed { Vec::new() } else { self.replicas.stalled_partitions() };
         add(
             COMMITS_STALLED,
             Vec::from_iter(name_partitions("partitions that commit nothing", &stalled)),
@@ -66,6 +69,7 @@ impl Broker {
             }
             let listeners = image.brokers.iter().map(|(id, node)| (*id, node.all_listeners()));
             add(ADDRESS_CONFLICT, addresses::problems(listeners));
+            all.extend(self.metadata.move_conditions());
         }
         all.iter_mut().for_each(|condition| condition.node_id = Some(self.node_id.0));
         all

@@ -56,5 +56,6 @@ controller_operations! {
     CreatePartitionsRequest ElectLeaderRequest AcceptLossRequest
     ReassignPartitionsRequest CancelReassignmentsRequest DescribeQuorumRequest AddVoterRequest
     RemoveNodeRequest ReplaceDiskRequest DrainNodeRequest UpgradeFeaturesRequest
+    DescribeAutopilotRequest AlterAutopilotRequest StartMovesRequest
     AlterUserRequest DeleteUserRequest AlterAclsRequest
 }

@@ -67,8 +67,13 @@ impl Operation for v1::ListTopicsRequest {
                 partitions: topic.partitions,
                 replication_factor: image
                     .partitions_of(topic.id)
-                    .next()
-                    .map_or(0, |(_, partition)| partition.target().len() as u32),
+                    .map(|(_, it)| it.replication_factor().min(it.target().len()) as u32)
+                    .min()
+                    .unwrap_or(0),
+                target_replication_factor: image
+                    .placement
+                    .target_factor(topic.id)
+                    .map(|it| it as u32),
             })
             .collect();
         Ok(v1::ListTopicsResponse { header: call.broker.header(), topics })

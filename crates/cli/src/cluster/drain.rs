@@ -1,6 +1,7 @@
 //! `ottla cluster drain`: moves all replicas off a node, so that it can be removed.
 
 use crate::connection::Connection;
+use crate::moves::StallDetector;
 use anyhow::Context as _;
 use ottla_cli::failure::diagnose;
 use ottla_cli::output::count;
@@ -8,7 +9,7 @@ use ottla_cli::progress::{Progress, Unit};
 use ottla_client::{Admin, ClientError, v1};
 use serde_json::{Value, json};
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// How often the number of remaining replicas is polled.
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);
@@ -17,7 +18,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 ///
 /// The cluster moves the replicas in the background, a few at a time, and assigns no new ones to
 /// the node. This command waits until none remain and reports progress on standard error. It is
-/// safe to interrupt and rerun. If no replica leaves the node within --timeout, the command stops
+/// safe to interrupt and rerun. If nothing is copied within --timeout, the command stops
 /// waiting, but the drain continues.
 #[derive(clap::Args)]
 #[command(after_help = "\
@@ -72,8 +73,8 @@ pub(super) async fn run(args: &Drain) -> anyhow::Result<ExitCode> {
     if !done {
         let timeout = args.connection.timeout;
         diagnose(&format!(
-            "ottla: no replica has left node {} for {timeout:?}: the drain continues; `ottla \
-             cluster health` may show what is blocking it",
+            "ottla: nothing was copied off node {} for {timeout:?}: the drain continues; `ottla \
+             cluster autopilot` shows what is blocking it",
             args.node
         ));
         return Ok(ExitCode::FAILURE);
@@ -96,11 +97,11 @@ async fn wait(
     mut node: v1::ClusterNode,
     patience: Duration,
 ) -> anyhow::Result<(v1::ClusterNode, bool)> {
-    let mut changed = Instant::now();
+    let mut stalls = StallDetector::new();
     let at_first = u64::from(node.replicas);
     let progress = Progress::new(Unit::Things("replicas"), Some(at_first), true);
     while node.replicas > 0 {
-        if changed.elapsed() > patience {
+        if stalls.idle_time(admin, node.replicas as usize).await > patience {
             return Ok((node, false));
         }
         tokio::time::sleep(LOOK_INTERVAL).await;
@@ -110,7 +111,6 @@ async fn wait(
             }
             Ok(now) => {
                 if now.replicas != node.replicas {
-                    changed = Instant::now();
                     progress.set(at_first.saturating_sub(u64::from(now.replicas)));
                     if !progress.is_shown() {
                         diagnose(&format!("ottla: {}", status_text(&now)));

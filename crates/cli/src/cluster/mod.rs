@@ -1,5 +1,6 @@
 //! `ottla cluster`: nodes, health, membership and options.
 
+mod autopilot;
 mod bundle;
 mod check;
 mod config;
@@ -44,6 +45,8 @@ pub(crate) enum Command {
     Add(members::Add),
     Remove(members::Remove),
     ReplaceDisk(members::ReplaceDisk),
+    Autopilot(autopilot::Autopilot),
+    Maintenance(autopilot::Maintenance),
     Drain(drain::Drain),
     Rebalance(rebalance::Rebalance),
     AcceptLoss(loss::AcceptLoss),
@@ -112,6 +115,8 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Add(args) => members::add(&args).await?,
         Command::Remove(args) => members::remove(&args).await?,
         Command::ReplaceDisk(args) => members::replace_disk(&args).await?,
+        Command::Autopilot(args) => autopilot::run(args).await?,
+        Command::Maintenance(args) => autopilot::maintain(&args).await?,
         Command::Drain(args) => return drain::run(&args).await,
         Command::AcceptLoss(args) => loss::run(&args).await?,
         Command::Rebalance(args) => rebalance::run(&args).await?,

@@ -3,10 +3,10 @@
 
 use super::{to_json, warn_no_effect};
 use crate::connection::Connection;
-use crate::moves::{self, Plan};
-use anyhow::Context as _;
+use crate::moves;
 use ottla_cli::flags::{each_once, key_value};
 use ottla_cli::output::{Format, count, setting};
+use ottla_client::v1::start_moves_request::{Goal, ReplicationFactor};
 use ottla_client::{Admin, Grown, TopicChange, v1};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -46,7 +46,8 @@ pub(crate) struct Alter {
     )]
     partitions: Option<u32>,
 
-    /// New number of replicas per partition. Waits until the replicas are in sync.
+    /// New number of replicas per partition. Waits until the replicas are in sync. If interrupted,
+    /// the change continues; `ottla topic reassign TOPIC --cancel` ends it.
     #[arg(
         long,
         value_name = "R",
@@ -89,30 +90,27 @@ async fn grow(admin: &Admin, args: &Alter, partitions: u32, format: Format) -> a
     Ok(format.print(|| grown_text(&grown, args.dry_run), || json)?)
 }
 
-/// Adds replicas on nodes that have few, or removes some.
 async fn replicate(
     admin: &Admin,
     args: &Alter,
     replicas: u32,
     format: Format,
 ) -> anyhow::Result<()> {
-    let nodes = moves::candidates(admin.cluster_info().await?.nodes, &[])?;
-    let before = moves::places(admin, std::slice::from_ref(&args.name)).await?;
-    let mut plan = Plan::new(&nodes, before.clone());
-    plan.set_factor(replicas as usize).with_context(|| {
-        format!(
-            "{replicas} replicas require as many nodes, but only {} can accept replicas",
-            nodes.len()
-        )
-    })?;
-    let moves = moves::changes(before, &plan);
+    let goal =
+        Goal::ReplicationFactor(ReplicationFactor { topic: args.name.clone(), factor: replicas });
+    let started = admin.start_moves(goal.clone(), args.dry_run).await?;
     if !args.dry_run {
-        moves::carry_out(admin, &moves, args.connection.timeout).await?;
+        moves::wait(admin, &goal, &started, args.connection.timeout).await?;
+        let partitions = admin.describe_topic(&args.name).await?.topic.partitions;
+        let is_done = partitions
+            .iter()
+            .all(|it| it.replicas.len() == replicas as usize + it.removing_replicas.len());
+        anyhow::ensure!(is_done, "the change was cancelled or replaced before it finished");
     }
     let what = if args.dry_run { "would have" } else { "has" };
     let each = count(replicas.into(), "replica");
     let text = || format!("topic {} {what} {each} of each partition", args.name);
-    format.print(text, || json!({ "moves": moves::to_json(&moves) }))?;
+    format.print(text, || json!({ "moves": moves::to_json(&started.moves) }))?;
     Ok(())
 }
 

@@ -220,7 +220,10 @@ fn list_text(topics: &[v1::TopicSummary], held: Option<&[Option<Held>]>) -> Stri
     }
     let rows = topics.iter().enumerate().map(|(index, topic)| {
         let (partitions, replicas) = (topic.partitions, topic.replication_factor);
-        let mut row = vec![topic.name.clone(), partitions.to_string(), replicas.to_string()];
+        let target =
+            topic.target_replication_factor.map(|it| format!("->{it}")).unwrap_or_default();
+        let mut row =
+            vec![topic.name.clone(), partitions.to_string(), format!("{replicas}{target}")];
         row.extend(held.into_iter().flat_map(|held| Held::cells(held[index])));
         row
     });
@@ -234,6 +237,7 @@ pub(crate) fn summaries(topics: &[v1::TopicSummary]) -> Vec<Value> {
             "topic_id": uuid(&topic.topic_id),
             "partitions": topic.partitions,
             "replication_factor": topic.replication_factor,
+            "target_replication_factor": topic.target_replication_factor,
         })
     };
     topics.iter().map(summary).collect()

@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 /// Move partitions to other nodes, or show or cancel reassignments in progress.
 ///
 /// Returns once the reassignment has started. Partitions stay available, and their old replicas are
-/// removed once all new replicas are in sync.
+/// removed once all new replicas are in sync. The autopilot does not balance these partitions
+/// afterwards, until `ottla cluster autopilot --unpin TOPIC`.
 #[derive(clap::Args)]
 #[command(
     group = clap::ArgGroup::new("what").required(true).multiple(true),

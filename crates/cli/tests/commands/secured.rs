@@ -90,6 +90,8 @@ const COMMANDS: &[(&str, &str)] = &[
     ("bucket restore --dry-run", "!already belongs to this cluster"),
     ("topic reassign jobs --partition 0 --replicas 1,2,3", "jobs"),
     ("cluster rebalance --dry-run", ""),
+    ("cluster autopilot advise --unpin jobs", "advise"),
+    ("cluster maintenance 3 --for 2h", "maintenance"),
     ("cluster restart-check 2 --wait", "2"),
     ("cluster drain 3 --status", "3"),
     ("cluster add 3", "3"),

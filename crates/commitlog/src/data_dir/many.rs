@@ -48,6 +48,8 @@ pub struct Wanted {
     pub may_be_old: bool,
     /// Whether this node is the only in-sync replica: then no other node can restore its data.
     pub sole_copy: bool,
+    /// The directory for a new log, instead of the one with the fewest partitions.
+    pub preferred: Option<usize>,
 }
 
 /// Where the log of a partition is.
@@ -241,7 +243,7 @@ impl DataDirs {
                 let place = self.known_place(&state, *one)?;
                 Ok(place.unwrap_or_else(|| {
                     new.insert(one.partition);
-                    self.new_place(&mut state, one.partition)
+                    self.new_place(&mut state, *one)
                 }))
             })
             .collect();
@@ -353,14 +355,19 @@ impl DataDirs {
         }
     }
 
-    fn new_place(&self, state: &mut State, partition: PartitionId) -> Place {
+    fn new_place(&self, state: &mut State, Wanted { partition, preferred, .. }: Wanted) -> Place {
         let online =
             self.entries.iter().enumerate().filter_map(|(index, entry)| {
                 Some((index, entry.online()?.identity().directory_id))
             });
         let (index, directory) = online
             .min_by_key(|(index, _)| {
-                (self.suspect[*index].get().is_some(), state.counts[*index], *index)
+                (
+                    self.suspect[*index].get().is_some(),
+                    Some(*index) != preferred,
+                    state.counts[*index],
+                    *index,
+                )
             })
             .expect("the first one is online");
         state.assignments.directories.insert(partition, directory);

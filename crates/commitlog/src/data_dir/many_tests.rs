@@ -47,7 +47,7 @@ fn partitions(count: u32) -> Vec<PartitionId> {
 }
 
 fn new(partition: PartitionId) -> Wanted {
-    Wanted { partition, may_be_old: false, sole_copy: false }
+    Wanted { partition, may_be_old: false, sole_copy: false, preferred: None }
 }
 
 fn old(partition: PartitionId) -> Wanted {

@@ -96,7 +96,7 @@ fn damaged_identities_and_assignments_are_repaired() {
     DataDirs::format(&paths, &owner).expect("formats");
     let wanted = [0, 1]
         .map(|index| PartitionId { topic: TopicId::random(), index })
-        .map(|partition| Wanted { partition, may_be_old: true, sole_copy: true });
+        .map(|partition| Wanted { partition, may_be_old: true, sole_copy: true, preferred: None });
     let open = || DataDirs::open(&paths, &owner).expect("opens").locate(&wanted);
     let places = open();
     places.iter().flatten().for_each(|place| fs::create_dir(&place.path).expect("creates"));

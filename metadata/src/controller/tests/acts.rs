@@ -29,6 +29,7 @@ pub(super) enum Act {
     Again(Index),
     Voter { node: u64, directory: u128 },
     Retire { node: u64 },
+    Fill { node: u64, is_full: bool },
     Drain { node: u64, cancel: bool },
     Remove { node: u64 },
 }
@@ -110,6 +111,7 @@ fn act() -> impl Strategy<Value = Act> {
         1 => (0u8..3).prop_map(|name| Act::Delete { name }),
         8 => alter,
         1 => Just(Act::Balance),
+        2 => (node(), any::<bool>()).prop_map(|(node, is_full)| Act::Fill { node, is_full }),
         1 => (0u8..3, 0u32..4, any::<bool>())
             .prop_map(|(name, index, unclean)| Act::Elect { name, index, unclean }),
         2 => (node(), rarely(), any::<Index>(), 0usize..4)

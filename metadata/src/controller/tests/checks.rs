@@ -73,6 +73,12 @@ fn check_partition(image: &Image, id: PartitionId, partition: &Partition) {
         assert!(moving.from.iter().chain(&moving.to).all(|node| replicas.contains(node)));
         assert_eq!(moving.to[..], replicas[..moving.to.len()], "{id}: {partition:?}");
     }
+    let with_space = isr.iter().filter(|node| !image.lacks_space(**node, id)).count();
+    assert!(with_space == isr.len() || with_space < min, "{id}: a needless full disk in {isr:?}");
+    assert!(
+        with_space == 0 || leader.is_some_and(|it| !image.lacks_space(it, id)),
+        "{id}: a full disk leads"
+    );
     if isr.len() >= min {
         assert!(elr.is_empty() && known.is_empty(), "{id}: {partition:?}");
     }

@@ -1,7 +1,9 @@
 //! Scripts with expected output (`scripts`), and random sequences of events (`property`).
 
 mod acts;
+mod autopilot;
 mod checks;
+mod fleet;
 mod log_comparison;
 mod members;
 mod mirrors;

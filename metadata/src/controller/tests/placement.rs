@@ -1,6 +1,6 @@
 //! Invariants of placement, for random clusters.
 
-use crate::controller::placement::{Candidate, place};
+use crate::planner::initial::{Candidate, place};
 use ottla_proto::NodeId;
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,6 +12,7 @@ fn cluster(racks: &[Option<&str>]) -> Vec<Candidate> {
             node: NodeId(node),
             rack: rack.map(str::to_owned),
             active: true,
+            is_crowded: false,
         })
         .collect()
 }
@@ -59,6 +60,17 @@ fn a_small_rack_gets_its_replica_all_the_same() {
     let racks = [Some("a"), Some("a"), Some("a"), Some("b")];
     for replicas in place(&cluster(&racks), 100, 2, 3) {
         assert!(replicas.contains(&NodeId(4)), "{replicas:?}");
+    }
+}
+
+#[test]
+fn crowded_nodes_are_used_only_for_a_replica_or_a_rack_that_others_cannot_provide() {
+    for (rack, factor, is_used) in
+        [("a", 3, false), ("a", 4, true), ("b", 2, true), ("b", 1, false)]
+    {
+        let mut nodes = cluster(&[Some("a"), Some("a"), Some("a"), Some(rack)]);
+        nodes[3].is_crowded = true;
+        assert_eq!(place(&nodes, 20, factor, 1).concat().contains(&NodeId(4)), is_used);
     }
 }
 

@@ -5,12 +5,14 @@
 //! directory.
 
 use super::tell::{leader, list};
+use crate::controller::PlacementCommand;
 use crate::controller::{
     AlterAcls, AlterConfig, AlterPartition, AlterTopicConfig, AlterUser, CancelReassignment,
     Chosen, Command, Controller, ControllerOptions, CreatePartitions, CreateTopic, ElectLeader,
     Election, Expected, Heartbeat, IsrProposal, Reassign, RegisterBroker, ReportOffline, Requested,
 };
 use crate::image::Image;
+use crate::planner::{Inputs, Scheduler, plan};
 use crate::records::{
     ConfigResource, FeatureLevel, FeatureLevels, MetadataRecord, PartitionCreated, TopicConfig,
     TopicCreated,
@@ -141,7 +143,7 @@ impl Stage {
             "new-controller" => self.new_controller(&step),
             "show" => self.show(&step, out),
             "tick" => {
-                let commands = self.controller.tick(&self.image, self.now_ms);
+                let commands = tick(&mut self.controller, &self.image, self.now_ms);
                 self.decide(commands, out);
             }
             _ => {
@@ -461,4 +463,21 @@ fn assignment(word: &str) -> Option<(u32, Vec<NodeId>)> {
 
 fn directory(step: &Step<'_>) -> DirectoryId {
     DirectoryId(Uuid::from_u128(step.number("directory").unwrap_or(1)))
+}
+
+/// The commands of the controller's tick and of the planner.
+pub(super) fn tick(controller: &mut Controller, image: &Image, now_ms: u64) -> Vec<Command> {
+    let usage = &image.brokers.keys().map(|node| (*node, Default::default())).collect();
+    let inputs = Inputs {
+        image,
+        usage,
+        mode: image.placement.cluster.mode,
+        now_ms: 0,
+        uptime_ms: 0,
+        is_settled: true,
+    };
+    let moves = Scheduler::default().select(inputs, &plan(inputs));
+    let moves =
+        (!moves.is_empty()).then_some(Command::Placement(PlacementCommand::StartMoves(moves)));
+    controller.tick(image, now_ms).into_iter().chain(moves).collect()
 }

@@ -122,6 +122,7 @@ impl Stage {
             },
             MetadataRecord::RemoteChanged(r) => format!("{r:?}"),
             MetadataRecord::MarkersChanged(r) => format!("{r:?}"),
+            MetadataRecord::PlacementChanged(r) => format!("{r:?}"),
             MetadataRecord::HistoryExtended(r) => format!("{r:?}"),
             MetadataRecord::LossesChanged(r) => {
                 format!("{} has lost records", self.name_of(r.partition))
@@ -138,6 +139,7 @@ impl Stage {
             Err(error) => failure(error),
             Ok(
                 Reply::Done
+                | Reply::PlacementChanged
                 | Reply::GroupConfigAltered
                 | Reply::MirrorChanged
                 | Reply::RemoteChanged

@@ -3,15 +3,15 @@
 
 use super::acts::{Act, NODES, Round};
 use super::checks::{check_delta, check_drained, check_image, check_progress, check_record};
-use super::script::{CLUSTER, SESSION_MS, options};
+use super::script::{CLUSTER, SESSION_MS, options, tick};
 use crate::controller::{
     AlterConfig, AlterPartition, AlterTopicConfig, BatchDecision, CancelReassignment, Command,
     Controller, CreatePartitions, CreateTopic, ElectLeader, Election, Heartbeat, IsrProposal,
     Reassign, RegisterBroker, Reply, ReportOffline, Requested,
 };
-use crate::controller::{LogSummary, ReportLogs};
+use crate::controller::{LogSummary, PlacementCommand, ReportLogs};
 use crate::image::{Delta, Image, Partition};
-use crate::records::{ConfigResource, FeatureLevels, MetadataRecord};
+use crate::records::{ConfigResource, DiskPressure, FeatureLevels, MetadataRecord};
 use ottla_proto::{
     BrokerEpoch, DirectoryId, IncarnationId, LeaderEpoch, MetadataOffset, NodeId, PartitionEpoch,
     PartitionId, RequestId, TopicId,
@@ -144,7 +144,7 @@ impl World {
                 node_id: NodeId(node),
                 broker_epoch: self.epoch_of(NodeId(node), stale),
             },
-            Act::Tick => return self.controller.tick(&self.image, self.now_ms),
+            Act::Tick => return tick(&mut self.controller, &self.image, self.now_ms),
             Act::Create { name, partitions, factor, seed } => Command::CreateTopic(CreateTopic {
                 name: format!("topic-{name}"),
                 topic_id: TopicId(self.new_id()),
@@ -179,6 +179,11 @@ impl World {
             Act::Alter { of, by_leader, node, members, leader_skew, skew } => {
                 return self.alter(of, by_leader, node, members, leader_skew, skew);
             }
+            Act::Fill { node, is_full } => Command::Placement(PlacementCommand::ReportPressure {
+                node_id: NodeId(node),
+                broker_epoch: self.epoch_of(NodeId(node), false),
+                pressure: DiskPressure { is_full, is_crowded: is_full, ..Default::default() },
+            }),
             Act::Balance => Command::BalanceLeaders,
             Act::Elect { name, index, unclean } => Command::ElectLeader(ElectLeader {
                 topic: format!("topic-{name}"),
@@ -326,7 +331,7 @@ impl World {
     /// and lost before.
     pub(super) fn all_fall_silent(&mut self) {
         self.now_ms += SESSION_MS;
-        let commands = self.controller.tick(&self.image, self.now_ms);
+        let commands = tick(&mut self.controller, &self.image, self.now_ms);
         self.decide_and_commit(commands);
         for broker in self.image.brokers.values() {
             assert!(broker.fenced, "{broker:?}");
@@ -367,6 +372,10 @@ impl World {
     pub(super) fn heal(&mut self) {
         self.revive_all();
         self.report_logs();
+        let freed = (1..=NODES)
+            .flat_map(|node| self.commands(&Act::Fill { node, is_full: false }))
+            .collect();
+        self.decide_and_commit(freed);
         for (id, partition) in &self.image.partitions {
             // Only if every complete replica returned blank.
             let nobody = partition.elr.is_empty() && partition.last_leader.is_none();
@@ -407,7 +416,7 @@ impl World {
                 && partition.replicas.iter().any(|node| image.draining.contains(node))
         };
         for _ in 0..=image.partitions.len() {
-            let commands = self.controller.tick(&self.image, self.now_ms);
+            let commands = tick(&mut self.controller, &self.image, self.now_ms);
             self.decide_and_commit(commands);
             let proposals = self.grow_all();
             self.decide_and_commit(proposals);

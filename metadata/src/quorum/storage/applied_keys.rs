@@ -3,7 +3,7 @@
 
 use crate::image::{Delta, Image};
 use crate::records::{
-    ConfigResource, MarkersChanged, MetadataRecord, MirrorChanged, RemoteChanged,
+    ConfigResource, MarkersChanged, MetadataRecord, MirrorChanged, PlacementChanged, RemoteChanged,
 };
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
@@ -35,6 +35,7 @@ const DELETED: u8 = 17;
 const MARKER: u8 = 18;
 const LOSSES: u8 = 19;
 const HISTORY: u8 = 20;
+const PLACEMENT: u8 = 21;
 
 type Writes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
@@ -48,6 +49,10 @@ fn losses_key(id: PartitionId) -> Vec<u8> {
 
 fn history_key(from: MetadataOffset) -> Vec<u8> {
     [&[HISTORY], &from.0.to_be_bytes()[..]].concat()
+}
+
+fn placement_key(entity: &[u8]) -> Vec<u8> {
+    [&[PLACEMENT], entity].concat()
 }
 
 fn broker_key(node: NodeId) -> Vec<u8> {
@@ -157,6 +162,11 @@ fn key_of(record: &MetadataRecord) -> Option<Vec<u8>> {
         }
         MetadataRecord::LossesChanged(record) => Some(losses_key(record.partition)),
         MetadataRecord::HistoryExtended(record) => Some(history_key(record.from)),
+        MetadataRecord::PlacementChanged(record) => Some(placement_key(&match record {
+            PlacementChanged::Cluster(_) => Vec::new(),
+            PlacementChanged::Node(id, _) => broker_key(*id),
+            PlacementChanged::Topic(id, _) => topic_key(*id),
+        })),
         // The end mark, and records that never occur in a snapshot.
         MetadataRecord::SnapshotEnded(_)
         | MetadataRecord::MarkersChanged(MarkersChanged::Written(_))
@@ -243,6 +253,16 @@ pub(crate) fn changes(before: &Image, after: &Image) -> Writes {
     changed.markers = diff(&before.markers, &after.markers, marker_key, &mut writes);
     changed.losses.0 = diff(&before.losses.0, &after.losses.0, losses_key, &mut writes);
     changed.history = diff(&before.history, &after.history, history_key, &mut writes);
+    let (old, new) = (&before.placement, &after.placement);
+    changed.placement.nodes =
+        diff(&old.nodes, &new.nodes, |id| placement_key(&broker_key(id)), &mut writes);
+    changed.placement.topics =
+        diff(&old.topics, &new.topics, |id| placement_key(&topic_key(id)), &mut writes);
+    if old.cluster != new.cluster {
+        // The default has no record that would replace this removal.
+        writes.insert(placement_key(&[]), None);
+        changed.placement.cluster = new.cluster.clone();
+    }
     changed.requests = diff(&before.requests, &after.requests, request_key, &mut writes);
     for node in after.draining.iter().filter(|node| !before.draining.contains(*node)) {
         // The record is only valid beside the broker's registration.

@@ -23,6 +23,7 @@ use ottla_metadata::records::RemoteLog;
 use ottla_proto::{ApiError, LeaderEpoch, NodeId, Offset, PartitionId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -156,9 +157,15 @@ pub(crate) struct Partition {
     pub(crate) holes: Mutex<Vec<std::ops::Range<Offset>>>,
     /// How the log differed from the leader's at the last comparison.
     pub(crate) divergence: Mutex<Option<String>>,
+    /// The bytes that clients have written and read since the last usage report.
+    pub(crate) traffic: AtomicU64,
 }
 
 impl Partition {
+    pub(crate) fn count_traffic(&self, bytes: usize) {
+        self.traffic.fetch_add(bytes as u64, Relaxed);
+    }
+
     pub(crate) fn new(
         id: PartitionId,
         recipient: Weak<dyn Recipient>,
@@ -173,6 +180,7 @@ impl Partition {
             directive: watch::Sender::new(Directive::Run(Arc::new(view), remote.clone())),
             published: Arc::new(Published::new()),
             log: OnceLock::new(),
+            traffic: AtomicU64::new(0),
             config: Mutex::new(config),
             adding: Mutex::default(),
             remote: Mutex::new(remote),

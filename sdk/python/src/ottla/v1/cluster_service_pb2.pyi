@@ -32,6 +32,13 @@ class DataDirectoryState(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
     DATA_DIRECTORY_STATE_ONLINE: _ClassVar[DataDirectoryState]
     DATA_DIRECTORY_STATE_SUSPECT: _ClassVar[DataDirectoryState]
     DATA_DIRECTORY_STATE_OFFLINE: _ClassVar[DataDirectoryState]
+
+class AutopilotMode(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+    __slots__ = ()
+    AUTOPILOT_MODE_UNSPECIFIED: _ClassVar[AutopilotMode]
+    AUTOPILOT_MODE_OFF: _ClassVar[AutopilotMode]
+    AUTOPILOT_MODE_ADVISE: _ClassVar[AutopilotMode]
+    AUTOPILOT_MODE_ON: _ClassVar[AutopilotMode]
 CONFIG_SOURCE_UNSPECIFIED: ConfigSource
 CONFIG_SOURCE_DEFAULT: ConfigSource
 CONFIG_SOURCE_FILE: ConfigSource
@@ -48,6 +55,10 @@ DATA_DIRECTORY_STATE_UNSPECIFIED: DataDirectoryState
 DATA_DIRECTORY_STATE_ONLINE: DataDirectoryState
 DATA_DIRECTORY_STATE_SUSPECT: DataDirectoryState
 DATA_DIRECTORY_STATE_OFFLINE: DataDirectoryState
+AUTOPILOT_MODE_UNSPECIFIED: AutopilotMode
+AUTOPILOT_MODE_OFF: AutopilotMode
+AUTOPILOT_MODE_ADVISE: AutopilotMode
+AUTOPILOT_MODE_ON: AutopilotMode
 
 class DescribeConfigRequest(_message.Message):
     __slots__ = ("node_id",)
@@ -368,6 +379,134 @@ class DrainNodeResponse(_message.Message):
     replicas: int
     taken_back: int
     def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., changed: bool = ..., replicas: _Optional[int] = ..., taken_back: _Optional[int] = ...) -> None: ...
+
+class DescribeAutopilotRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class DescribeAutopilotResponse(_message.Message):
+    __slots__ = ("header", "mode", "heal_after_ms", "balance_after_ms", "moves", "balance_obstacle", "is_rebalancing", "target_factors", "pinned_partitions", "maintenance_until_ms")
+    class TargetFactorsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    class PinnedPartitionsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: int
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[int] = ...) -> None: ...
+    class MaintenanceUntilMsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: int
+        value: int
+        def __init__(self, key: _Optional[int] = ..., value: _Optional[int] = ...) -> None: ...
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    MODE_FIELD_NUMBER: _ClassVar[int]
+    HEAL_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
+    BALANCE_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
+    MOVES_FIELD_NUMBER: _ClassVar[int]
+    BALANCE_OBSTACLE_FIELD_NUMBER: _ClassVar[int]
+    IS_REBALANCING_FIELD_NUMBER: _ClassVar[int]
+    TARGET_FACTORS_FIELD_NUMBER: _ClassVar[int]
+    PINNED_PARTITIONS_FIELD_NUMBER: _ClassVar[int]
+    MAINTENANCE_UNTIL_MS_FIELD_NUMBER: _ClassVar[int]
+    header: _types_pb2.ResponseHeader
+    mode: AutopilotMode
+    heal_after_ms: int
+    balance_after_ms: int
+    moves: _containers.RepeatedCompositeFieldContainer[PlannedMove]
+    balance_obstacle: str
+    is_rebalancing: bool
+    target_factors: _containers.ScalarMap[str, int]
+    pinned_partitions: _containers.ScalarMap[str, int]
+    maintenance_until_ms: _containers.ScalarMap[int, int]
+    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., mode: _Optional[_Union[AutopilotMode, str]] = ..., heal_after_ms: _Optional[int] = ..., balance_after_ms: _Optional[int] = ..., moves: _Optional[_Iterable[_Union[PlannedMove, _Mapping]]] = ..., balance_obstacle: _Optional[str] = ..., is_rebalancing: bool = ..., target_factors: _Optional[_Mapping[str, int]] = ..., pinned_partitions: _Optional[_Mapping[str, int]] = ..., maintenance_until_ms: _Optional[_Mapping[int, int]] = ...) -> None: ...
+
+class PlannedMove(_message.Message):
+    __slots__ = ("topic", "partition", "to", "reason", "bytes", "is_running", "obstacle")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    FROM_FIELD_NUMBER: _ClassVar[int]
+    TO_FIELD_NUMBER: _ClassVar[int]
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    BYTES_FIELD_NUMBER: _ClassVar[int]
+    IS_RUNNING_FIELD_NUMBER: _ClassVar[int]
+    OBSTACLE_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    partition: int
+    to: _containers.RepeatedScalarFieldContainer[int]
+    reason: str
+    bytes: int
+    is_running: bool
+    obstacle: str
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., to: _Optional[_Iterable[int]] = ..., reason: _Optional[str] = ..., bytes: _Optional[int] = ..., is_running: bool = ..., obstacle: _Optional[str] = ..., **kwargs) -> None: ...
+
+class AlterAutopilotRequest(_message.Message):
+    __slots__ = ("mode", "heal_after_ms", "balance_after_ms", "maintenance_node_id", "maintenance_ms", "unpin_topic", "cancel_rebalance", "request_id")
+    MODE_FIELD_NUMBER: _ClassVar[int]
+    HEAL_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
+    BALANCE_AFTER_MS_FIELD_NUMBER: _ClassVar[int]
+    MAINTENANCE_NODE_ID_FIELD_NUMBER: _ClassVar[int]
+    MAINTENANCE_MS_FIELD_NUMBER: _ClassVar[int]
+    UNPIN_TOPIC_FIELD_NUMBER: _ClassVar[int]
+    CANCEL_REBALANCE_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    mode: AutopilotMode
+    heal_after_ms: int
+    balance_after_ms: int
+    maintenance_node_id: int
+    maintenance_ms: int
+    unpin_topic: str
+    cancel_rebalance: bool
+    request_id: bytes
+    def __init__(self, mode: _Optional[_Union[AutopilotMode, str]] = ..., heal_after_ms: _Optional[int] = ..., balance_after_ms: _Optional[int] = ..., maintenance_node_id: _Optional[int] = ..., maintenance_ms: _Optional[int] = ..., unpin_topic: _Optional[str] = ..., cancel_rebalance: bool = ..., request_id: _Optional[bytes] = ...) -> None: ...
+
+class AlterAutopilotResponse(_message.Message):
+    __slots__ = ("header",)
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    header: _types_pb2.ResponseHeader
+    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
+
+class StartMovesRequest(_message.Message):
+    __slots__ = ("rebalance", "replication_factor", "validate_only", "request_id")
+    class Rebalance(_message.Message):
+        __slots__ = ("without",)
+        WITHOUT_FIELD_NUMBER: _ClassVar[int]
+        without: _containers.RepeatedScalarFieldContainer[int]
+        def __init__(self, without: _Optional[_Iterable[int]] = ...) -> None: ...
+    class ReplicationFactor(_message.Message):
+        __slots__ = ("topic", "factor")
+        TOPIC_FIELD_NUMBER: _ClassVar[int]
+        FACTOR_FIELD_NUMBER: _ClassVar[int]
+        topic: str
+        factor: int
+        def __init__(self, topic: _Optional[str] = ..., factor: _Optional[int] = ...) -> None: ...
+    REBALANCE_FIELD_NUMBER: _ClassVar[int]
+    REPLICATION_FACTOR_FIELD_NUMBER: _ClassVar[int]
+    VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    rebalance: StartMovesRequest.Rebalance
+    replication_factor: StartMovesRequest.ReplicationFactor
+    validate_only: bool
+    request_id: bytes
+    def __init__(self, rebalance: _Optional[_Union[StartMovesRequest.Rebalance, _Mapping]] = ..., replication_factor: _Optional[_Union[StartMovesRequest.ReplicationFactor, _Mapping]] = ..., validate_only: bool = ..., request_id: _Optional[bytes] = ...) -> None: ...
+
+class StartMovesResponse(_message.Message):
+    __slots__ = ("header", "moves", "needs_repeating")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    MOVES_FIELD_NUMBER: _ClassVar[int]
+    NEEDS_REPEATING_FIELD_NUMBER: _ClassVar[int]
+    header: _types_pb2.ResponseHeader
+    moves: _containers.RepeatedCompositeFieldContainer[PlannedMove]
+    needs_repeating: bool
+    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., moves: _Optional[_Iterable[_Union[PlannedMove, _Mapping]]] = ..., needs_repeating: bool = ...) -> None: ...
 
 class UpgradeFeaturesRequest(_message.Message):
     __slots__ = ("level", "request_id")
