@@ -188,7 +188,9 @@ fn move_bytes(model: &mut Model<'_>, floor: f64, reason: MoveReason) {
         let best = candidates
             .map(|it| (it, after(model, it, from, to)))
             .filter(|&(_, (source, target))| {
-                target <= source || (target < high - MIN_GAIN && source > low + MIN_GAIN)
+                reason == MoveReason::Space
+                    || target <= source
+                    || (target < high - MIN_GAIN && source > low + MIN_GAIN)
             })
             .max_by_key(|&(it, (source, target))| {
                 let overshoot = ((target - mean).max(mean - source) / MIN_GAIN) as u64;

@@ -190,6 +190,11 @@ impl Fleet {
             else {
                 continue;
             };
+            let disk = self.report(node).disks[&0];
+            // A node pauses the copies to a disk that is nearly full.
+            if it.adding().contains(&node) && disk.free_bytes < disk.headroom() {
+                continue;
+            }
             let new_isr =
                 it.isr.iter().chain([&node]).map(|it| (*it, image.brokers[it].epoch)).collect();
             let proposal = IsrProposal {
