@@ -66,6 +66,17 @@ pub struct TopicDescription {
     pub options: Vec<v1::TopicOption>,
 }
 
+impl TopicDescription {
+    /// The topic's `retention.ms`; `None` if it does not delete records by age.
+    #[must_use]
+    pub fn retention_ms(&self) -> Option<i64> {
+        let value =
+            |name: &str| self.options.iter().find(|it| it.name == name).map(|it| &*it.value);
+        let deletes = value("cleanup.policy").is_some_and(|policy| policy.contains("delete"));
+        value("retention.ms")?.parse().ok().filter(|ms| deletes && *ms >= 0)
+    }
+}
+
 /// The type of a manual leader election.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Election {

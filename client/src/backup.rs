@@ -9,6 +9,71 @@ use ottla_proto::v1;
 const ENTRIES_PER_REQUEST: usize = 1_000;
 
 impl Admin {
+    /// Creates topics that reject clients until [`finish_restore`](Self::finish_restore), and returns
+    /// their ids. Topics of the same restore may already exist.
+    ///
+    /// # Errors
+    ///
+    /// Fails with an error such as `TOPIC_ALREADY_EXISTS`, or `INVALID_REPLICA_ASSIGNMENT` if they do not fit.
+    pub async fn begin_restore(
+        &self,
+        request: v1::BeginRestoreRequest,
+    ) -> Result<Vec<Bytes>, ClientError> {
+        let call = async |to: Connection, request| to.topics().begin_restore(request).await;
+        Ok(self.ask("starting the restore", Asked::SlowChange, request, call).await?.topic_ids)
+    }
+
+    /// Sets a group's offsets in topics that are being restored. The group may have members.
+    ///
+    /// # Errors
+    ///
+    /// Fails with `INVALID_REQUEST` if a topic is not being restored.
+    pub async fn restore_offsets(
+        &self,
+        group: &str,
+        offsets: &[v1::OffsetCommit],
+    ) -> Result<(), ClientError> {
+        let call = async |to: Connection, request| to.topics().restore_offsets(request).await;
+        for offsets in offsets.chunks(ENTRIES_PER_REQUEST) {
+            let request =
+                v1::RestoreOffsetsRequest { group: group.to_owned(), offsets: offsets.to_vec() };
+            self.ask("restoring offsets", Asked::SlowChange, request, call).await?;
+        }
+        Ok(())
+    }
+
+    /// Opens restored topics to clients.
+    ///
+    /// # Errors
+    ///
+    /// Fails with `UNKNOWN_TOPIC` if one was deleted.
+    pub async fn finish_restore(&self, topic_ids: Vec<Bytes>) -> Result<(), ClientError> {
+        let call = async |to: Connection, request| to.topics().finish_restore(request).await;
+        let request = v1::FinishRestoreRequest { topic_ids };
+        self.ask("finishing the restore", Asked::ToChange, request, call).await.map(drop)
+    }
+
+    /// Returns the end offset of a partition that is being restored.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`import_batches`](Self::import_batches).
+    pub async fn imported_end(
+        &self,
+        topic: &str,
+        topic_id: Bytes,
+        partition: u32,
+    ) -> Result<u64, ClientError> {
+        let call = async |to: Connection, request| to.log().import_batches(request).await;
+        let request = v1::ImportBatchesRequest {
+            topic: topic.to_owned(),
+            topic_id,
+            partition,
+            ..Default::default()
+        };
+        Ok(self.ask("finding the restored records", Asked::ToTell, request, call).await?.end_offset)
+    }
+
     /// Appends record batches at their own offsets. Repeating it changes nothing.
     ///
     /// # Errors

@@ -6,13 +6,13 @@ groups:
       - alert: OttlaNodeDown
         expr: up{job="ottla"} == 0
         for: 2m
-        labels: {severity: page}
+        labels: {severity: warn}
         annotations:
           summary: "{{ $labels.instance }} is not responding"
           runbook: docs/runbooks.md#ottlanodedown
 
       - alert: OttlaNoController
-        expr: sum(ottla_controller_active) != 1
+        expr: sum(ottla_controller_active) != 1 or sum(up{job="ottla"}) == 0
         for: 1m
         labels: {severity: page}
         annotations:
@@ -63,7 +63,7 @@ groups:
       - alert: OttlaDiskOffline
         expr: ottla_disk_online == 0
         for: 1m
-        labels: {severity: page}
+        labels: {severity: warn}
         annotations:
           summary: "{{ $labels.instance }}: data directory {{ $labels.directory }} has failed, or is missing"
           runbook: docs/runbooks.md#ottladiskoffline
@@ -81,7 +81,7 @@ groups:
       - alert: OttlaDiskAlmostFull
         expr: ottla_disk_free_bytes < 2 * ottla_disk_refuse_free_bytes or ottla_disk_free_bytes / ottla_disk_total_bytes < 0.01
         for: 2m
-        labels: {severity: page}
+        labels: {severity: warn}
         annotations:
           summary: "{{ $labels.instance }}: {{ $labels.directory }} is almost full; writes will be rejected"
           runbook: docs/runbooks.md#ottladiskalmostfull
@@ -89,7 +89,7 @@ groups:
       - alert: OttlaDiskRefusesWrites
         expr: ottla_disk_refuses_writes == 1
         for: 30s
-        labels: {severity: page}
+        labels: {severity: warn}
         annotations:
           summary: "{{ $labels.instance }}: client writes to {{ $labels.directory }} are rejected: not enough free space"
           runbook: docs/runbooks.md#ottladiskrefuseswrites
@@ -167,7 +167,7 @@ groups:
           runbook: docs/runbooks.md#ottlafewdescriptorsleft
 
       - alert: OttlaCertificateEnds
-        expr: ottla_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        expr: ottla_tls_certificate_expiry_timestamp_seconds - time() < 21 * 86400
         for: 10m
         labels: {severity: warn}
         annotations:
@@ -263,7 +263,7 @@ groups:
       - alert: OttlaDiskStalled
         expr: sum by (instance) (ottla_health_conditions{alert="OttlaDiskStalled"}) > 0
         for: 1m
-        labels: {severity: page}
+        labels: {severity: warn}
         annotations:
           summary: "{{ $labels.instance }} has a disk that hangs or is very slow"
           runbook: docs/runbooks.md#ottladiskstalled
@@ -315,3 +315,57 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has a configuration problem"
           runbook: docs/runbooks.md#ottlamisconfigured
+
+      - alert: OttlaNotHealing
+        expr: >-
+          sum(ottla_partitions_under_replicated) > 0
+          and on () (up{job="ottla"} == 0 or ottla_brokers_fenced > 0 or ottla_disk_online == 0 or ottla_disk_refuses_writes == 1)
+          and on () sum(ottla_health_conditions{alert="OttlaMovesUnfinished"}) == 0
+        for: 1h
+        labels: {severity: page}
+        annotations:
+          summary: "the replicas of a failed node or disk are not being rebuilt"
+          runbook: docs/runbooks.md#ottlanothealing
+
+      - alert: OttlaOutOfSpace
+        expr: >-
+          count(count by (instance) (ottla_disk_free_bytes < 2 * ottla_disk_refuse_free_bytes))
+            >= clamp_max(count(up{job="ottla"}), 2)
+          or sum(rate(ottla_request_errors_total{reason="DISK_FULL"}[2m])) > 0
+        for: 3m
+        labels: {severity: page}
+        annotations:
+          summary: "writes fail for lack of disk space, or soon will"
+          runbook: docs/runbooks.md#ottlaoutofspace
+
+      - alert: OttlaDiskForecast
+        expr: sum(ottla_health_conditions{alert="OttlaDiskForecast"}) > 0
+        for: 1h
+        labels: {severity: warn}
+        annotations:
+          summary: "a disk will be full within two weeks"
+          runbook: docs/runbooks.md#ottladiskforecast
+
+      - alert: OttlaCertificateCritical
+        expr: min(ottla_tls_certificate_expiry_timestamp_seconds{option!~".*tls_client_ca"}) - time() < 3 * 86400
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: "a certificate or CA expires within three days, or has expired"
+          runbook: docs/runbooks.md#ottlacertificatecritical
+
+      - alert: OttlaKafkaUnreachable
+        expr: sum(ottla_health_conditions{alert="OttlaKafkaUnreachable"}) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "a node's Kafka port is unreachable"
+          runbook: docs/runbooks.md#ottlakafkaunreachable
+
+      - alert: OttlaRestoreUnfinished
+        expr: sum(ottla_health_conditions{alert="OttlaRestoreUnfinished"}) > 0
+        for: 1h
+        labels: {severity: warn}
+        annotations:
+          summary: "topics have been waiting for a restore for an hour"
+          runbook: docs/runbooks.md#ottlarestoreunfinished

@@ -77,7 +77,7 @@ tests:
               summary: "a: in-flight writes use 95% of their memory limit; further writes wait"
               runbook: docs/runbooks.md#ottlawriteswait
 
-  - name: a disk that is about to refuse writes pages, and one that does
+  - name: a disk that is about to reject writes warns, and one that does
     interval: 30s
     input_series:
       - {series: 'ottla_disk_free_bytes{instance="a", directory="/d"}', values: '9x10 4x10'}
@@ -88,7 +88,7 @@ tests:
       - eval_time: 4m
         alertname: OttlaDiskAlmostFull
         exp_alerts:
-          - exp_labels: {severity: page, instance: a, directory: /d}
+          - exp_labels: {severity: warn, instance: a, directory: /d}
             exp_annotations:
               summary: "a: /d is almost full; writes will be rejected"
               runbook: docs/runbooks.md#ottladiskalmostfull
@@ -96,7 +96,7 @@ tests:
       - eval_time: 7m
         alertname: OttlaDiskRefusesWrites
         exp_alerts:
-          - exp_labels: {severity: page, instance: a, directory: /d}
+          - exp_labels: {severity: warn, instance: a, directory: /d}
             exp_annotations:
               summary: "a: client writes to /d are rejected: not enough free space"
               runbook: docs/runbooks.md#ottladiskrefuseswrites
@@ -142,7 +142,7 @@ tests:
       - eval_time: 2m
         alertname: OttlaDiskOffline
         exp_alerts:
-          - exp_labels: {severity: page, instance: a, directory: /d}
+          - exp_labels: {severity: warn, instance: a, directory: /d}
             exp_annotations:
               summary: "a: data directory /d has failed, or is missing"
               runbook: docs/runbooks.md#ottladiskoffline
@@ -483,7 +483,7 @@ tests:
       - eval_time: 22m
         alertname: OttlaDiskStalled
         exp_alerts:
-          - exp_labels: {severity: page, instance: "n"}
+          - exp_labels: {severity: warn, instance: "n"}
             exp_annotations:
               summary: "n has a disk that hangs or is very slow"
               runbook: docs/runbooks.md#ottladiskstalled
@@ -519,3 +519,109 @@ tests:
             exp_annotations:
               summary: "n has a configuration problem"
               runbook: docs/runbooks.md#ottlamisconfigured
+
+  - name: a dead node pages only if nothing rebuilds its replicas
+    interval: 1m
+    input_series:
+      - {series: 'up{job="ottla"}', values: '0x200'}
+      - {series: 'ottla_partitions_under_replicated', values: '5x200'}
+      - {series: 'ottla_health_conditions{alert="OttlaMovesUnfinished"}', values: '0x15 1x80 0x100'}
+    alert_rule_test:
+      - {eval_time: 90m, alertname: OttlaNotHealing, exp_alerts: []}
+      - eval_time: 170m
+        alertname: OttlaNotHealing
+        exp_alerts:
+          - exp_labels: {severity: page}
+            exp_annotations:
+              summary: "the replicas of a failed node or disk are not being rebuilt"
+              runbook: docs/runbooks.md#ottlanothealing
+
+  - name: one full disk fails over, and a second one pages
+    interval: 1m
+    input_series:
+      - {series: 'up{job="ottla", instance="a"}', values: '1x40'}
+      - {series: 'up{job="ottla", instance="b"}', values: '1x40'}
+      - {series: 'up{job="ottla", instance="c"}', values: '1x40'}
+      - {series: 'ottla_disk_free_bytes{instance="a", directory="/d"}', values: '1x40'}
+      - {series: 'ottla_disk_free_bytes{instance="b", directory="/d"}', values: '50x20 9x20'}
+      - {series: 'ottla_disk_refuse_free_bytes{instance="a", directory="/d"}', values: '5x40'}
+      - {series: 'ottla_disk_refuse_free_bytes{instance="b", directory="/d"}', values: '5x40'}
+      - {series: 'ottla_request_errors_total{reason="DISK_FULL"}', values: '0 9x40'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: OttlaOutOfSpace, exp_alerts: []}
+      - eval_time: 26m
+        alertname: OttlaOutOfSpace
+        exp_alerts:
+          - exp_labels: {severity: page}
+            exp_annotations:
+              summary: "writes fail for lack of disk space, or soon will"
+              runbook: docs/runbooks.md#ottlaoutofspace
+
+  - name: a forecast warns
+    interval: 1m
+    input_series:
+      - {series: 'ottla_health_conditions{alert="OttlaDiskForecast"}', values: '1x70'}
+    alert_rule_test:
+      - {eval_time: 59m, alertname: OttlaDiskForecast, exp_alerts: []}
+      - eval_time: 61m
+        alertname: OttlaDiskForecast
+        exp_alerts:
+          - exp_labels: {severity: warn}
+            exp_annotations:
+              summary: "a disk will be full within two weeks"
+              runbook: docs/runbooks.md#ottladiskforecast
+
+  - name: a certificate pages three days before it expires
+    interval: 1m
+    input_series:
+      - {series: 'ottla_tls_certificate_expiry_timestamp_seconds{option="tls_ca"}', values: '260400x40'}
+    alert_rule_test:
+      - {eval_time: 25m, alertname: OttlaCertificateCritical, exp_alerts: []}
+      - eval_time: 35m
+        alertname: OttlaCertificateCritical
+        exp_alerts:
+          - exp_labels: {severity: page}
+            exp_annotations:
+              summary: "a certificate or CA expires within three days, or has expired"
+              runbook: docs/runbooks.md#ottlacertificatecritical
+
+  - name: an unreachable Kafka port pages
+    interval: 1m
+    input_series:
+      - {series: 'ottla_health_conditions{alert="OttlaKafkaUnreachable"}', values: '0x5 1x10'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: OttlaKafkaUnreachable, exp_alerts: []}
+      - eval_time: 8m
+        alertname: OttlaKafkaUnreachable
+        exp_alerts:
+          - exp_labels: {severity: page}
+            exp_annotations:
+              summary: "a node's Kafka port is unreachable"
+              runbook: docs/runbooks.md#ottlakafkaunreachable
+
+  - name: a long restore warns
+    interval: 1m
+    input_series:
+      - {series: 'ottla_health_conditions{alert="OttlaRestoreUnfinished"}', values: '1x70'}
+    alert_rule_test:
+      - {eval_time: 59m, alertname: OttlaRestoreUnfinished, exp_alerts: []}
+      - eval_time: 61m
+        alertname: OttlaRestoreUnfinished
+        exp_alerts:
+          - exp_labels: {severity: warn}
+            exp_annotations:
+              summary: "topics have been waiting for a restore for an hour"
+              runbook: docs/runbooks.md#ottlarestoreunfinished
+
+  - name: a cluster without any running node pages
+    interval: 1m
+    input_series:
+      - {series: 'up{job="ottla"}', values: '0x5'}
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: OttlaNoController
+        exp_alerts:
+          - exp_labels: {severity: page}
+            exp_annotations:
+              summary: "0 active controllers; expected exactly one"
+              runbook: docs/runbooks.md#ottlanocontroller

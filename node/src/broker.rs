@@ -58,6 +58,15 @@ pub(crate) fn settings(
         options: options.collect(),
         voters,
         open_ports: config.open_ports(),
+        expiring_certificates: {
+            let certificates = certificates.clone();
+            Box::new(move || {
+                crate::expiry::conditions(
+                    certificates.expiries(),
+                    ottla_host::wall_clock_ms() / 1000,
+                )
+            })
+        },
         warnings: Box::new(move |image| {
             let mut warnings = certificates.problems();
             if has_named_listeners && image.feature_level < FeatureLevel::LISTENERS {

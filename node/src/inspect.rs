@@ -2,8 +2,8 @@
 //! needs.
 
 pub use ottla_commitlog::format::{
-    BatchHeader, EndTxnMarker, Record, RecordHeader, TimestampType, TxnOutcome, batch_headers,
-    decode_marker, decode_records,
+    BatchHeader, EndTxnMarker, Record, RecordHeader, TimestampType, TxnOutcome, decode_marker,
+    decode_records,
 };
 pub use ottla_commitlog::inspect::{
     AbortedEntry, BeingWritten, FileKind, Item, JournaledVfs, Owner, Problem, Severity, Shown,

@@ -4,6 +4,7 @@
 mod broker;
 mod catalog;
 pub mod config;
+mod expiry;
 mod first_user;
 mod health;
 mod http;

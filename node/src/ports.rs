@@ -46,6 +46,20 @@ impl Certificates {
         problems
     }
 
+    /// The options with certificates, and their expiry in seconds since the Unix epoch.
+    pub(crate) fn expiries(&self) -> std::collections::BTreeSet<(String, i64)> {
+        let all = self.0.iter().flat_map(|(listener, tls)| {
+            let expiry = tls.expiry();
+            [
+                ("tls_certificate", expiry.own),
+                ("tls_ca", expiry.ca),
+                ("tls_client_ca", expiry.client_ca),
+            ]
+            .map(|(option, end)| Some((listener.option(option), end?)))
+        });
+        all.flatten().collect()
+    }
+
     /// The network through which a node reaches other nodes.
     pub(crate) fn to_nodes(
         &self,

@@ -75,6 +75,10 @@ conditions! {
     NODE_CUT_OFF: NotReady, OttlaNodeNotReady, "check the node's disks and its links to the voters";
     NODE_SIDELINED: NotReady, OttlaNodeNotReady, "repair the cause; the node then returns by itself";
     LINK_DOWN: Error, OttlaLinkDown, "open the gRPC port between all nodes, in both directions";
+    KAFKA_UNREACHABLE: Error, OttlaKafkaUnreachable,
+        "open the node's Kafka port, or stop the node so that its leaderships move";
+    CERTIFICATE_EXPIRING: Warning, OttlaCertificateEnds, "replace the file; no restart is needed";
+    CERTIFICATE_EXPIRED: Error, OttlaCertificateCritical, "replace the file; no restart is needed";
     ADDRESS_CONFLICT: Error, OttlaMisconfigured, "give every node its own address on each listener";
     NO_LEADER: Error, OttlaPartitionsLeaderless,
         "start the nodes that `ottla topic describe` lists; if their data is lost, run `ottla cluster accept-loss`";
@@ -90,7 +94,8 @@ conditions! {
         "raise the volume's bandwidth or IOPS, give the journal its own volume (journal_dir), or add nodes";
     DISK_FULL: Error, OttlaDiskRefusesWrites,
         "enlarge the disk, or delete records or topics (if that times out, restart the node)";
-    DISK_LOW: Warning, OttlaDiskFillsUp, "lower the retention, move partitions or enlarge the disk";
+    DISK_LOW: Warning, OttlaDiskFillsUp, "lower the retention, enlarge the disks or add nodes";
+    DISK_FILLING: Warning, OttlaDiskForecast, "lower the retention, enlarge the disks or add nodes";
     INTEGRITY: Error, OttlaIntegrityProblem,
         "start all replicas so that they can repair it, or correct the clock; without another copy, see docs/damage.md";
     DATA_LOST: Warning, OttlaDataLost, "`ottla cluster accept-loss` lists all; write the records again if you can. This warning ends after 30 days";
@@ -98,6 +103,8 @@ conditions! {
         "add or repair nodes, or enlarge disks; `ottla cluster autopilot` lists the moves";
     MOVES_UNFINISHED: Warning, OttlaMovesUnfinished,
         "wait; `ottla cluster autopilot` shows the progress";
+    RESTORE_UNFINISHED: Warning, OttlaRestoreUnfinished,
+        "wait, or run the same restore command again if it has stopped; deleting the topics cancels it";
     MIRROR_FAILING: Warning, OttlaMirrorFailing, "run `ottla mirror describe`";
     BUCKET_FAILING: Warning, OttlaUploadsFailing, "run `ottla bucket status`";
     MISCONFIGURED: Warning, OttlaMisconfigured, "correct the certificate or option that the message names";

@@ -10,6 +10,7 @@ from system.harness import tools
 from system.harness.cluster import Cluster
 from system.harness.ports import reserve_ports
 from system.harness.process import run
+from system.harness.wait import wait_until
 
 from .load import Load
 from .states import KINDS, Lease, User
@@ -144,3 +145,32 @@ def test_an_old_coordinator_keeps_leases_when_a_new_node_stops(release, tmp_path
     node.stop()
     for lease in leases:
         lease.finish()
+
+
+@pytest.mark.upgrade
+@pytest.mark.timeout(TIMEOUT)
+def test_restores_and_moves_work_before_the_level_is_raised(tmp_path):
+    with Cluster(tmp_path, binary=build("6479a63a")) as cluster:
+        cli, lines = cluster.cli, "".join(f"{n:01000}\n" for n in range(8000))
+        cli("topic", "create", "t", "--replication-factor=1")
+        cli("produce", "t", "--compression=none", stdin=lines)
+        cli("backup", "create", tmp_path / "backup")
+        cli.binary = tools.binary()
+        for node in cluster.nodes.values():
+            node.stop()
+            node.binary = cli.binary
+            node.start()
+            cli.wait_healthy()
+        cli("topic", "alter", "t", "--replication-factor=3")
+        assert len(cli.json("topic", "describe", "t")["partitions"][0]["isr"]) == 3
+
+        restore = ("backup", "restore", tmp_path / "backup", "--topic=t")
+        cli(*restore, "--as=exact", "--keep-offsets")
+        cli("cluster", "config", "--set=client_quotas=slow:producer_byte_rate=100000")
+        with cli.spawn(*restore, "--as=resumed", "--client-id=slow") as first:
+            wait_until("records", lambda: cli("consume", "resumed", "--until=end", status=None))
+            first.kill()
+        cli("cluster", "features", "--upgrade")
+        cli(*restore, "--as=resumed")
+        for topic in ("exact", "resumed"):
+            assert cli("consume", topic, "--until=end") == lines

@@ -30,6 +30,7 @@ pub(crate) const PURE: &[&str] = &[
     "crates/coordinator/src/share/core",
     "crates/coordinator/src/transaction/core",
     "crates/broker/src/quotas/ledger.rs",
+    "crates/broker/src/admin/forecast.rs",
 ];
 
 /// Names that give access to a clock, randomness, files, threads or the network. An entry matches
@@ -159,16 +160,18 @@ pub(crate) const DEPENDENCIES: Table = &[
         "client",
         &["access", "commitlog", "grpc", "host", "input", "profiles", "proto", "tls", "trace"],
     ),
+    ("crates/backup", &["client", "commitlog", "host", "proto"]),
     (
         "crates/cli",
         &[
-            "access", "client", "filter", "host", "http-api", "input", "node", "profiles", "proto",
-            "schemas", "tls",
+            "access", "backup", "client", "filter", "host", "http-api", "input", "node",
+            "profiles", "proto", "schemas", "tls",
         ],
     ),
     (
         "chaos-tests",
         &[
+            "backup",
             "client",
             "commitlog",
             "host",
@@ -184,12 +187,8 @@ pub(crate) const DEPENDENCIES: Table = &[
 ];
 
 /// Workspace crates that are also allowed as dev-dependencies.
-pub(crate) const DEV_DEPENDENCIES: Table = &[
-    ("client", &["coordinator"]),
-    ("crates/grpc", &["proto"]),
-    ("crates/cli", &["commitlog"]),
-    ("chaos-tests", &["access"]),
-];
+pub(crate) const DEV_DEPENDENCIES: Table =
+    &[("client", &["coordinator"]), ("crates/grpc", &["proto"]), ("chaos-tests", &["access"])];
 
 /// External crates that a crate may depend on directly only in tests. A trailing `*` matches any
 /// suffix.

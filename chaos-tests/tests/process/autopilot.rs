@@ -8,9 +8,9 @@ use ottla_chaos::process::{Cluster, wait_until};
 use ottla_proto::v1::PartitionMetadata;
 use std::collections::BTreeSet;
 
-const MIB: u64 = 1024 * 1024;
+pub(crate) const MIB: u64 = 1024 * 1024;
 
-fn run(cluster: &Cluster, command: &str) -> anyhow::Result<serde_json::Value> {
+pub(crate) fn run(cluster: &Cluster, command: &str) -> anyhow::Result<serde_json::Value> {
     cluster.ottla(&Vec::from_iter(command.split(' ')))
 }
 
@@ -27,7 +27,11 @@ async fn until(
     .await
 }
 
-async fn until_prints(cluster: &Cluster, command: &str, expected: &str) -> anyhow::Result<()> {
+pub(crate) async fn until_prints(
+    cluster: &Cluster,
+    command: &str,
+    expected: &str,
+) -> anyhow::Result<()> {
     wait_until(expected, async || {
         let output = ottla(cluster, &Vec::from_iter(command.split(' ')), b"")?;
         let text = String::from_utf8([output.stdout, output.stderr].concat())?;

@@ -1,9 +1,9 @@
 //! A backup of one cluster, restored into another: every record, option and group.
 
+mod closed;
 mod exact;
 mod transactions;
 
-use crate::figures::sum;
 use crate::plain::{ottla, succeeded};
 use anyhow::Context as _;
 use ottla_chaos::process::{Cluster, binary, flip_a_bit, wait_until};
@@ -345,8 +345,7 @@ async fn goes_on(
     Ok(())
 }
 
-/// Topics that are restored while the restore is killed. A partition of the first, with
-/// records of a KiB, is more than a producer can have in flight, five batches of 512 KiB.
+/// Topics that are restored while the restore is killed. A partition of the first takes several requests.
 const LARGE: [(&str, u32); 2] = [("large", 10), ("keyed", 1)];
 const RECORDS_OF_LARGE: u64 = 4_000;
 
@@ -382,32 +381,13 @@ async fn fill_large(cluster: &Cluster, client: &Client) -> anyhow::Result<()> {
 /// Counts the committed records of `large`. Sequential requests to busy nodes could take longer
 /// than the restore.
 async fn committed(client: &Client) -> anyhow::Result<u64> {
-    let ends = (0..LARGE[0].1).map(|index| client.offset_of("large", index, StartPosition::End));
+    let admin = client.admin();
+    let id = admin.describe_topic("large").await?.topic.topic_id;
+    let ends = (0..LARGE[0].1).map(|index| admin.imported_end("large", id.clone(), index));
     Ok(futures::future::try_join_all(ends).await?.iter().sum())
 }
 
-/// Waits until a leader has uncommitted records.
-async fn something_is_uncommitted(
-    cluster: &Cluster,
-    client: &Client,
-    silent: u64,
-) -> anyhow::Result<()> {
-    wait_until("something is written that is not committed", async || {
-        let partitions = cluster.describe("large").await?.partitions;
-        for partition in partitions.iter().filter(|one| one.leader_id != Some(silent)) {
-            let number = partition.partition;
-            let end = client.offset_of("large", number, StartPosition::End).await?;
-            if client.fetch("large", number, end + 1, 1, Duration::ZERO).await.is_ok() {
-                return Ok(());
-            }
-        }
-        anyhow::bail!("nothing yet")
-    })
-    .await
-}
-
-/// A restore continues where it was killed: after records that were written and not yet
-/// committed, and while partitions are filled one after the other.
+/// A restore continues where it was killed, also if a replica was frozen.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "minutes: .ci/long faults"]
 async fn a_restore_that_is_killed_goes_on() -> anyhow::Result<()> {
@@ -440,18 +420,11 @@ async fn a_restore_that_is_killed_goes_on() -> anyhow::Result<()> {
     let mut killed = begun(&second, &large)?;
     wait_until("topics are created", async || second.describe("large").await.map(drop)).await?;
     second.node(silent).pause()?;
-    something_is_uncommitted(&second, &into, silent).await?;
     end(&mut killed)?;
 
     let told = refused(ottla(&second, &[&restore[..], &["large"]].concat(), b"")?)?;
     assert!(told.contains("--config min.insync.replicas=3`. Resume that restore"), "{told}");
-    let fetches = sum(&second, "ottla_fetches_total").await?;
     let mut killed = begun(&second, &large)?;
-    wait_until("it looks for what is committed", async || {
-        anyhow::ensure!(sum(&second, "ottla_fetches_total").await? > fetches);
-        Ok(())
-    })
-    .await?;
     second.node(silent).resume()?;
     let all = u64::from(LARGE[0].1) * RECORDS_OF_LARGE;
     let mut before = committed(&into).await?;
@@ -481,7 +454,7 @@ async fn a_restore_that_is_killed_goes_on() -> anyhow::Result<()> {
         offsets.iter().map(|at| (&*at.topic, at.offset)).collect::<Vec<_>>(),
         [("keyed", 20)]
     );
-    assert_eq!(std::fs::read_dir(&backup)?.count(), 2, "the journal is gone");
+    assert_eq!(std::fs::read_dir(&backup)?.count(), 2, "the backup is unchanged");
     Ok(())
 }
 

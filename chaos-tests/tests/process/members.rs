@@ -42,7 +42,7 @@ async fn nodes_come_and_go_under_load() -> anyhow::Result<()> {
     let mut gone = cluster.part().expect("the fifth");
     for _ in 0..2 {
         let status = gone.ended().await?;
-        assert!(!status.success(), "{status}");
+        assert_eq!(status.code(), Some(78));
         assert!(gone.log()?.contains("NODE_REMOVED"), "{}", gone.log()?);
         // Started again, it is refused again.
         std::fs::remove_file(cluster.dir().join("node-5/log"))?;

@@ -11,6 +11,27 @@ fn not_here<T>() -> Result<Response<T>, Status> {
 
 #[tonic::async_trait]
 impl TopicService for Node {
+    async fn begin_restore(
+        &self,
+        _: Request<v1::BeginRestoreRequest>,
+    ) -> Result<Response<v1::BeginRestoreResponse>, Status> {
+        not_here()
+    }
+
+    async fn restore_offsets(
+        &self,
+        _: Request<v1::RestoreOffsetsRequest>,
+    ) -> Result<Response<v1::RestoreOffsetsResponse>, Status> {
+        not_here()
+    }
+
+    async fn finish_restore(
+        &self,
+        _: Request<v1::FinishRestoreRequest>,
+    ) -> Result<Response<v1::FinishRestoreResponse>, Status> {
+        not_here()
+    }
+
     async fn create_topic(
         &self,
         _: Request<v1::CreateTopicRequest>,

@@ -38,6 +38,7 @@ pub struct Broker {
     pub(crate) peers: Arc<dyn Peers>,
     pub(crate) partitions: Partitions,
     pub(crate) key_placement: crate::log::keys::placement::Placement,
+    pub(crate) monitors: crate::admin::monitors::Monitors,
     pub(crate) authorizer: Arc<Authorizer>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) metrics: Arc<RequestMetrics>,

@@ -147,7 +147,7 @@ impl Cluster for Broker {
         request: v1::ImportBatchesRequest,
         deadline: Instant,
     ) -> BoxFuture<'_, Result<()>> {
-        self.import_batches(request, deadline).boxed()
+        self.import_batches(request, deadline).map(|it| it.map(drop)).boxed()
     }
 
     fn write_marker(

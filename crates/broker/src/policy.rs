@@ -160,7 +160,7 @@ policies! { op =>
         Some((_, of)) => P::transactional_id(Write, &of.id).and(P::group(Read, &op.group)),
         None => P::group(Read, &op.group),
     }, not_audited;
-    FetchOffsets: P::group(Describe, &op.0.group), not_audited;
+    FetchOffsets: P::group(Describe, &op.request.group), not_audited;
     // Each partition also needs Read on its topic.
     DeleteOffsets as CoordinatorError: P::group(Delete, &op.group),
         audited("DeleteOffsets {{ group: {:?}, partitions: {:?} }}", op.group, op.partitions);
@@ -226,7 +226,18 @@ policies! { op =>
     v1::DescribeRecoveryPointRequest: P::cluster(Describe), not_audited;
 
     // Backups. An import bypasses the topic's limits and the quotas.
-    v1::ImportBatchesRequest: P::cluster(Alter).and(P::topic(Write, &op.topic)), not_audited;
+    v1::BeginRestoreRequest: P::All(op.topics.iter().map(|it| P::create_topic(&it.name)).collect())
+        .and(P::cluster(Describe)),
+        audited("BeginRestoreRequest {{ restore: {:?}, validate_only: {}, topics: {:?} }}",
+            op.restore, op.validate_only, Vec::from_iter(op.topics.iter().map(|it| &it.name)));
+    // It needs more, depending on the topic's state.
+    v1::ImportBatchesRequest: P::topic(Write, &op.topic), not_audited;
+    v1::RestoreOffsetsRequest: P::group(Read, &op.group)
+        .and_topics(Operation::AlterConfigs, op.offsets.iter().map(|it| &it.topic)),
+        audited("RestoreOffsetsRequest {{ group: {:?}, offsets: {} }}", op.group, op.offsets.len());
+    // It also needs AlterConfigs on each topic.
+    v1::FinishRestoreRequest: P::cluster(Describe), audited("FinishRestoreRequest {{ topic_ids: {:?} }}",
+        Vec::from_iter(op.topic_ids.iter().filter_map(|it| ottla_proto::TopicId::from_wire(it))));
     v1::ExportAccessRequest: P::cluster(Alter), audited;
     v1::ImportAccessRequest: P::cluster(Alter), audited("{}", describe_import(op));
 

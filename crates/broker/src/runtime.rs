@@ -98,6 +98,7 @@ impl BrokerRuntime {
             ShareCoordinator::start(replicas.clone(), metadata.clone(), Arc::new(records.clone()));
         let router = Router { coordinator, metadata: metadata.clone(), peers: Arc::clone(&peers) };
         let network = options.external_network;
+        let monitors = crate::admin::monitors::Monitors::new(Arc::clone(&network));
         let mirrors = Mirrors::new(node_id, metadata.clone(), replicas.clone(), network);
         let cpus = std::thread::available_parallelism().map_or(1, usize::from);
         let broker = Arc::new(Broker {
@@ -131,6 +132,7 @@ impl BrokerRuntime {
             stored_positions: Default::default(),
             config_changes: Default::default(),
             key_placement: Default::default(),
+            monitors,
             snapshots: Semaphore::new((cpus / 2).max(1)),
             fetch_sessions: Budget::new(options.fetch_session_bytes),
         });
@@ -151,6 +153,8 @@ impl BrokerRuntime {
         tasks.spawn(async move { broker.mirrors.run(broker.clone()).await });
         let broker = Arc::clone(&self.broker);
         tasks.spawn(async move { crate::admin::deleted::run(&broker).await });
+        let broker = Arc::clone(&self.broker);
+        tasks.spawn(async move { broker.monitors.run(&broker).await });
         let broker = Arc::clone(&self.broker);
         tasks.spawn(async move {
             use crate::transaction::{interrupted, orphans};

@@ -107,7 +107,7 @@ fn advice(error: &ClientError) -> Option<&'static str> {
         }
         Some(R::LeaderNotAvailable | R::ControllerNotAvailable | R::NotLeader)
         | Some(R::NotCoordinator | R::CoordinatorNotAvailable) => {
-            "`ottla cluster health` shows which nodes are missing"
+            "`ottla cluster health` shows the cause"
         }
         Some(R::OffsetOutOfRange) => {
             "`ottla topic describe TOPIC` shows its first and last offsets"

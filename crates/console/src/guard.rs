@@ -112,15 +112,15 @@ mod tests {
         rejected.sort();
         let writes = "AbortTransaction AcceptLoss AddVoter AlterAcls AlterAutopilot AlterConfig AlterMirror AlterPush AlterShareGroup \
             AlterTopicConfig AlterUser Append AppendMany \
-            BindShareGroup CancelJobs CancelReassignments CommitOffsets \
+            BeginRestore BindShareGroup CancelJobs CancelReassignments CommitOffsets \
             CreateMirror CreatePartitions CreateTopic DeleteGroup DeleteMirror \
             DeleteRecords DeleteShareGroup DeleteTopic \
-            DeleteUser DrainNode ElectLeader EndTransaction ExportAccess FlushBucket \
+            DeleteUser DrainNode ElectLeader EndTransaction ExportAccess FinishRestore FlushBucket \
             Heartbeat ImportAccess ImportBatches InitProducerId \
             InitTransactions PauseCommits Produce ProduceStream PromoteMirror PurgeTopic \
             ReassignPartitions \
             RedriveDeadLetters RemoveNode ReplaceDisk RestoreBucketTopic RestoreCluster \
-            RestoreShareGroup RestoreTopic RollBackMirror StartMoves UpgradeFeatures \
+            RestoreOffsets RestoreShareGroup RestoreTopic RollBackMirror StartMoves UpgradeFeatures \
             VerifyBucket VerifyMirror Work";
         assert_eq!(rejected.join(" "), writes);
     }

@@ -30,6 +30,7 @@ pub(super) const FILES: &[(&str, &str, &str)] = files! {
     "access.js": SCRIPT,
     "app.js": SCRIPT,
     "audit.js": SCRIPT,
+    "autopilot.js": SCRIPT,
     "call.js": SCRIPT,
     "chart.js": SCRIPT,
     "cluster.js": SCRIPT,

@@ -15,6 +15,7 @@ const PAGES = {
   groups,
   queues: lazy("./queues.js", "queues"),
   mirrors: lazy("./mirrors.js", "mirrors"),
+  autopilot: lazy("./autopilot.js", "autopilot"),
   access: lazy("./access.js", "access"),
   audit: lazy("./audit.js", "audit"),
   reassignments: lazy("./reassignments.js", "reassignments"),
@@ -41,13 +42,13 @@ const TITLES = {
 };
 
 /** The navigation entry of each page that has none of its own. */
-const PARENTS = { nodes: "cluster", runbooks: "cluster", reassignments: "topics", "deleted-topics": "topics" };
+const PARENTS = { autopilot: "cluster", nodes: "cluster", runbooks: "cluster", reassignments: "topics", "deleted-topics": "topics" };
 
 let settings;
 let shown;
 
 /** The pages that need Describe on the cluster. */
-const OF_CLUSTER = ["cluster", "nodes", "mirrors", "access"];
+const OF_CLUSTER = ["cluster", "nodes", "autopilot", "mirrors", "access"];
 
 /** Whether the user has that permission. Undefined until a node has responded. */
 let seesCluster;

@@ -216,9 +216,9 @@ export async function logs(topics = []) {
   const all = answers.flatMap((node) => node.partitions);
   // A former leader may still report a partition, with an older high watermark.
   all.sort((one, other) => one.high_watermark - other.high_watermark);
-  const entry = ({ topic, partition, log_start_offset: first, high_watermark: last, log_bytes: bytes, tiering }) => [
+  const entry = ({ topic, partition, log_start_offset: first, high_watermark: last, log_bytes: bytes, tiering, write_obstacle: obstacle }) => [
     `${topic}/${partition}`,
-    { topic, partition, first, last, bytes, tiering },
+    { topic, partition, first, last, bytes, tiering, obstacle },
   ];
   return [...new Map(all.map(entry)).values()];
 }

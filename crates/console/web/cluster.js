@@ -113,6 +113,7 @@ export async function cluster(page) {
       silentNodes(nodes.silent, "Disk information"),
       overview.view(nodes),
       table("Nodes", columns, info.nodes, { key: (one) => one.node_id }),
+      h("p", {}, h("a", { href: "#/autopilot" }, "Autopilot"), ": healing, balancing, drains and maintenance"),
     ];
   });
   await page.repeat(REFRESH_MS, async () => {

@@ -33,13 +33,13 @@ function record(series, value) {
 }
 
 /**
- * Sums a field over all nodes. A partial sum would mislead, so any failure gives `undefined`.
+ * Sums a field over the nodes that respond.
  * @param {string} method
  * @param {(response: any) => number} value
  */
 async function clusterTotal(method, value) {
   const found = await everywhere(method).catch(() => undefined);
-  const total = found?.silent.length === 0 ? sum(found.answers, value) : NaN;
+  const total = found?.answers.length ? sum(found.answers, value) : NaN;
   return Number.isNaN(total) ? undefined : total;
 }
 
@@ -57,10 +57,10 @@ export class Overview {
   lags = [];
 
   /** @param {Nodes} nodes */
-  sample({ answers: nodes, silent }) {
+  sample({ answers: nodes }) {
     const at = Date.now();
     const directories = nodes.flatMap((node) => node.data_directories);
-    this.totals.stored = silent.length ? NaN : sum(directories, (one) => one.log_bytes ?? NaN);
+    this.totals.stored = sum(directories, (one) => one.log_bytes ?? NaN);
     const last = this.window.at(-1)?.nodes;
     // A restart resets a node's counters.
     const continues = (/** @type {NodeInfo} */ node, /** @type {number} */ index) =>
@@ -93,20 +93,22 @@ export class Overview {
   }
 
   /** @param {Nodes} nodes */
-  view({ answers }) {
+  view({ answers, silent }) {
     /** @type {(value?: number, format?: (value: number) => string) => string} */
     const shown = (value, format = number) => (value === undefined || Number.isNaN(value) ? "–" : format(value));
+    /** @type {typeof shown} */
+    const atLeast = (value, format = number) => shown(value, (total) => `${silent.length ? "≥ " : ""}${format(total)}`);
     const { topics, partitions, groups, lag, jobs, moving = 0, stored, produced_bytes: produced, fetched_bytes: fetched } = this.totals;
     const figures = {
       Version: [...new Set(answers.map((node) => node.version))].join(", "),
       Topics: shown(topics),
       Partitions: shown(partitions),
-      "Log size": shown(stored, size),
+      "Log size": atLeast(stored, size),
       Produced: shown(produced, perSecond),
       Consumed: shown(fetched, perSecond),
-      Groups: shown(groups),
-      "Consumer lag": shown(lag),
-      "Waiting jobs": shown(jobs),
+      Groups: atLeast(groups),
+      "Consumer lag": atLeast(lag),
+      "Waiting jobs": atLeast(jobs),
     };
     return [
       h("div", {}, moving > 0 && h("p", {}, h("a", { href: "#/reassignments" }, `${count(moving, "reassignment")} in progress`))),

@@ -40,6 +40,7 @@ export async function topics(page) {
   let isOld = false;
   let withInternal = false;
   let sizes = new Map();
+  let sampled;
   const list = new List("topics", () => page.draw());
 
   const total = (title, value, format) => {
@@ -47,12 +48,22 @@ export async function topics(page) {
     const sortKey = ({ name, partitions }) => (sizes.get(name)?.length === partitions ? sum(sizes.get(name), value) : undefined);
     return { title, number: true, sortKey, cell: (topic) => (sortKey(topic) === undefined ? "–" : format(sortKey(topic))) };
   };
+  const state = ({ name, partitions, restore }) => {
+    if (restore) return h("b", {}, "being restored");
+    if (!sampled) return "–";
+    const found = sizes.get(name) ?? [];
+    const problem = found.length < partitions ? "unavailable partitions" : found.find((one) => one.obstacle)?.obstacle;
+    return problem ? h("b", {}, problem) : "writable";
+  };
+  const factor = ({ replication_factor: now, target_replication_factor: target }) => (target ? `${now} → ${target}` : now);
   const columns = [
     { title: "Topic", cell: ({ name }) => h("a", { href: link(name) }, name) },
     { title: "Partitions", number: true, cell: (topic) => number(topic.partitions) },
-    { title: "Replication factor", number: true, wide: true, cell: (topic) => topic.replication_factor },
+    { title: "Replication factor", number: true, wide: true, cell: factor },
     { ...total("Records (estimate)", (one) => one.last - one.first, number), wide: true },
     total("Size", (one) => one.bytes, size),
+    { ...total("Records/s", (one) => one.rate, (rate) => (Number.isNaN(rate) ? "–" : number(Math.round(rate)))), wide: true },
+    { title: "State", cell: state },
   ];
   const inBucket = total("In the bucket", (one) => one.tiering?.remote_bytes ?? 0, size);
 
@@ -104,7 +115,11 @@ export async function topics(page) {
     isOld = Boolean(answer.isOld);
     all = answer.topics.sort((one, other) => (one.name < other.name ? -1 : 1));
     page.draw();
-    sizes = Map.groupBy(await logs(), (one) => one.topic);
+    const found = await logs();
+    const key = (one) => `${one.topic}/${one.partition}`;
+    for (const one of found) one.rate = (Math.max(0, one.last - sampled?.ends.get(key(one))) * 1000) / (Date.now() - sampled?.at);
+    sampled = { at: Date.now(), ends: new Map(found.map((one) => [key(one), one.last])) };
+    sizes = Map.groupBy(found, (one) => one.topic);
     page.draw();
   });
 }
@@ -195,6 +210,13 @@ async function placement(page, name, show, isIndexed) {
   const more = { type: "number", min: 1, max: MAX_COUNT, required: true };
   const hint = "Adding partitions changes which partition a key maps to";
   show(() => [
+    h(
+      "div",
+      {},
+      [...Map.groupBy(all, (one) => one.obstacle)].map(
+        ([obstacle, affected]) => obstacle && h("p", { class: "warn" }, `Writes fail in ${count(affected.length, "partition")}: ${obstacle}.`),
+      ),
+    ),
     table("Partitions", columns, all, { key: (one) => one.partition }),
     tiering(all.filter((one) => one.tiering)),
     page.mayWrite && !isIndexed && [
@@ -259,7 +281,7 @@ function options(page, name, { options: first }, show) {
     page.mayWrite && { title: "Actions", sortKey: false, cell: change },
   ];
   const remove = async () => {
-    const question = `Delete topic ${name} and all its records? After the grace period, this cannot be undone.`;
+    const question = `Delete topic ${name} and all its records? After the grace period, or if a disk is low on space, this cannot be undone.`;
     if (!(await confirmed(question, "Delete topic", name))) return;
     await page.act(async () => {
       await call("DeleteTopic", { name, request_id: requestId() });

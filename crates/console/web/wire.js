@@ -167,7 +167,10 @@ export function decode(name, bytes) {
     } else if (field.label === "%") {
       const entry = new Reader(reader.piece());
       const pair = ["", ""];
-      while (!entry.isOver) pair[Math.floor(entry.varint() / 8) - 1] = entry.value("s");
+      while (!entry.isOver) {
+        const entryTag = entry.varint();
+        pair[Math.floor(entryTag / 8) - 1] = entry.value(entryTag % 8 === 0 ? "I" : "s");
+      }
       object[field.key][pair[0]] = pair[1];
     } else if (field.label === "*" && tag % 8 === 2 && /^[buUiI]$/.test(field.type)) {
       const packed = new Reader(reader.piece());

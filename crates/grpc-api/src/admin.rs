@@ -23,6 +23,9 @@ service! {
         accept_loss(v1::AcceptLossRequest) -> v1::AcceptLossResponse;
         list_topics(v1::ListTopicsRequest) -> v1::ListTopicsResponse;
         describe_topic(v1::DescribeTopicRequest) -> v1::DescribeTopicResponse;
+        begin_restore(v1::BeginRestoreRequest) -> v1::BeginRestoreResponse;
+        restore_offsets(v1::RestoreOffsetsRequest) -> v1::RestoreOffsetsResponse;
+        finish_restore(v1::FinishRestoreRequest) -> v1::FinishRestoreResponse;
     ]
 }
 

@@ -7,7 +7,7 @@ use ottla_broker::group::{
     FetchOffsets, FindCoordinator, GroupDescription, GroupSummary, ListGroups, classic,
 };
 use ottla_broker::transaction::TransactionRef;
-use ottla_broker::{Catalog, RequestContext, Routing};
+use ottla_broker::{Catalog, RequestContext};
 use ottla_kafka::{AssignedTopic, ConsumerAssignment};
 use ottla_proto::{ApiError, v1};
 use std::sync::Arc;
@@ -56,7 +56,7 @@ service! {
         &self,
         request: Request<v1::FetchOffsetsRequest>,
     ) -> Reply<v1::FetchOffsetsResponse> {
-        Ok(Response::new(self.run(request, |fetch| Ok(FetchOffsets(fetch, Routing::Local))).await?))
+        Ok(Response::new(self.run(request, |fetch| Ok(FetchOffsets::from(fetch))).await?))
     }
 
     async fn list_groups(

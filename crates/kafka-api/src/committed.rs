@@ -130,7 +130,9 @@ impl Handler {
         // Any node responds. librdkafka passes NOT_COORDINATOR to the application, and then does
         // not read the partitions until they are reassigned.
         let request = v1::FetchOffsetsRequest { group: group.to_owned(), ..Default::default() };
-        let (found, error_code) = match self.call(FetchOffsets(request, Routing::Forward)).await {
+        let names = topics.iter().flatten().map(|it| it.name.clone()).collect();
+        let fetch = FetchOffsets { request, routing: Routing::Forward, topics: names };
+        let (found, error_code) = match self.call(fetch).await {
             Ok(found) => (found, ErrorCode::None),
             Err(error) => match of_group(&error.into()) {
                 ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable => {

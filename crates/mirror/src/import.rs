@@ -10,6 +10,8 @@ use ottla_proto::{ApiError, PartitionId, v1};
 use ottla_replication::{Acks, ProduceOptions, Replicas};
 use tokio::time::Instant;
 
+/// Returns the end of the log.
+///
 /// # Errors
 /// This node does not lead the partition, or it has other records.
 pub async fn import(
@@ -17,7 +19,7 @@ pub async fn import(
     id: PartitionId,
     request: v1::ImportBatchesRequest,
     deadline: Instant,
-) -> Result<()> {
+) -> Result<u64> {
     let v1::ImportBatchesRequest {
         topic,
         log_start_offset: start,
@@ -40,7 +42,7 @@ pub async fn import(
         ApiError::invalid(format!(
             "{topic}-{} differs at offset {offset}, so a client has written to it: delete the topic, and start again",
             id.index
-        ))
+        )).with("differs_at", offset)
     };
     if position < from && (position > 0 || from > start) {
         return Err(conflict(position));
@@ -94,5 +96,5 @@ pub async fn import(
     if start > local.status.log_start {
         Box::pin(replicas.delete_records(&topic, id.index, Some(start), deadline)).await?;
     }
-    Ok(())
+    Ok(position)
 }

@@ -55,7 +55,7 @@ pub(crate) async fn write(tier: &Tier, claim: BucketClaim) -> Result<()> {
     let name = names::catalog(claim.incarnation, image.offset, tier.metadata.clock().now_ms());
     let encoded = blocking(move || {
         let cluster = image.settings.get_key_value(&ConfigResource::Cluster);
-        let kept = Image {
+        let mut kept = Image {
             offset: image.offset,
             topics: image.topics.clone(),
             partitions: image.partitions.clone(),
@@ -66,6 +66,9 @@ pub(crate) async fn write(tier: &Tier, claim: BucketClaim) -> Result<()> {
             remote: image.remote.clone(),
             ..Image::default()
         };
+        kept.placement.topics.extend(
+            image.restores().map(|(it, _)| (it.id, image.placement.topics[&it.id].clone())),
+        );
         let mirrors = image.mirrors.links.iter().filter(|(_, link)| !link.is_promoted);
         encode(&Stored {
             interval_ms: u64::try_from(interval.as_millis()).unwrap_or(u64::MAX),

@@ -8,7 +8,7 @@ use ottla_metadata::controller::{RemoteCommand, RestoredTopic};
 use ottla_metadata::image::{Image, Topic};
 use ottla_metadata::records::{
     ConfigResource, FeatureLevel, MetadataRecord as Record, ProducerIdsAllocated, RemoteLog,
-    Tiering,
+    Tiering, TopicRestore,
 };
 use ottla_proto::v1::{self, ErrorReason};
 use ottla_proto::{ApiError, LeaderEpoch, Offset, PartitionId, is_internal_topic};
@@ -32,6 +32,9 @@ pub struct Restore {
 }
 
 impl Restore {
+    /// Marks the topics that are closed until the restore ends.
+    pub const ID: &str = "cluster";
+
     /// Finds the newest usable state that is not later than a time.
     ///
     /// # Errors
@@ -39,8 +42,7 @@ impl Restore {
     /// topics of its own.
     pub async fn open(tier: &Arc<Tier>, as_of_ms: Option<i64>) -> Result<Self> {
         let (url, image) = (&tier.bucket.options.url, tier.metadata.image());
-        let own = image.remote.claim.map(|claim| claim.incarnation);
-        if owner::read(tier).await?.is_some_and(|(_, it)| Some(it.claim.incarnation) == own) {
+        if tier.owns_bucket().await? {
             return Err(ApiError::invalid(format!(
                 "{url} already belongs to this cluster, so only single topics can be restored"
             )));
@@ -134,6 +136,12 @@ impl Restore {
                 not_restored
                     .push(format!("the records of topic {name} that are past its retention.ms"));
             }
+            if let Some(restore) = lost.restore_of(topic.id).filter(|it| it.id != Self::ID) {
+                not_restored.push(format!(
+                    "the rest of topic {name}, which was still being restored from {}",
+                    restore.source
+                ));
+            }
             if factor(lost, topic) > here.brokers.len() {
                 let nodes = here.brokers.len();
                 not_restored.push(format!(
@@ -165,7 +173,11 @@ impl Restore {
     ///
     /// # Errors
     /// The controller is unavailable, or rejects something.
-    pub async fn apply_metadata(&self, deadline: Instant) -> Result<()> {
+    pub async fn apply_metadata(
+        &self,
+        request: &v1::RestoreClusterRequest,
+        deadline: Instant,
+    ) -> Result<()> {
         let (tier, lost) = (&self.tier, &self.point.catalog.image);
         if tier.metadata.image().remote.claim.is_none() {
             owner::claim(tier, None).await?;
@@ -173,6 +185,11 @@ impl Restore {
         let set = lost.settings_of(ConfigResource::Cluster).set_options().into_iter().collect();
         let defaults = v1::AlterConfigRequest { set, ..Default::default() };
         Box::pin(tier.metadata.administer(defaults, deadline)).await?;
+        // Clients that can log in might create the topics themselves. But open topics need their ACLs first.
+        let closes_topics = tier.metadata.image().feature_level >= FeatureLevel::AUTOPILOT;
+        if closes_topics {
+            self.create_topics(request, deadline).await?;
+        }
         let next_producer_id = lost.next_producer_id.saturating_add(PRODUCER_ID_MARGIN);
         let entries = Image {
             access: lost.access.clone(),
@@ -184,20 +201,39 @@ impl Restore {
         for chunk in records.chunks(RECORDS_PER_COMMAND) {
             tier.command(RemoteCommand::RestoreRecords(chunk.to_vec())).await?;
         }
-        let here = tier.metadata.image();
-        for topic in self.topics().filter(|topic| !here.topics.contains_key(&topic.id)) {
-            let partitions = lost.partitions_of(topic.id).map(|(id, partition)| {
-                let epoch = LeaderEpoch(partition.leader_epoch.0.saturating_add(EPOCH_MARGIN));
-                (epoch, lost.remote.logs.get(&id).map(|log| RemoteLog::clone(log)))
-            });
-            let restored = RestoredTopic {
-                topic: Topic::clone(topic),
-                replication_factor: factor(lost, topic) as u32,
-                partitions: partitions.collect(),
-            };
-            tier.command(RemoteCommand::RestoreTopic(Box::new(restored))).await?;
+        if !closes_topics {
+            self.create_topics(request, deadline).await?;
         }
         Ok(())
+    }
+
+    /// # Errors
+    /// The controller is unavailable, or the compacted topics do not fit.
+    pub async fn create_topics(
+        &self,
+        request: &v1::RestoreClusterRequest,
+        deadline: Instant,
+    ) -> Result<()> {
+        let (here, lost) = (self.tier.metadata.image(), &self.point.catalog.image);
+        let topics =
+            self.topics().filter(|topic| !here.topics.contains_key(&topic.id)).map(|topic| {
+                let partitions = lost.partitions_of(topic.id).map(|(id, partition)| {
+                    let epoch = LeaderEpoch(partition.leader_epoch.0.saturating_add(EPOCH_MARGIN));
+                    (epoch, lost.remote.logs.get(&id).map(|log| RemoteLog::clone(log)))
+                });
+                let mut restore = self.point.restore_of(topic, Self::ID.to_owned());
+                if request.skip_pending || topic.tiering() != Tiering::Copy {
+                    restore.partition_bytes.clear();
+                }
+                RestoredTopic {
+                    topic: Topic::clone(topic),
+                    replication_factor: factor(lost, topic) as u32,
+                    partitions: partitions.collect(),
+                    restore: Some(restore),
+                    replicas: Vec::new(),
+                }
+            });
+        self.tier.begin_restore(topics.collect(), request.validate_only, deadline).await
     }
 
     /// Makes the bucket this cluster's. The catalog comes first, so that the owner always has one.
@@ -226,6 +262,41 @@ impl Restore {
 }
 
 impl Tier {
+    /// # Errors
+    /// The bucket is unavailable.
+    pub async fn owns_bucket(&self) -> Result<bool> {
+        let own = self.metadata.image().remote.claim.map(|claim| claim.incarnation);
+        Ok(owner::read(self).await?.is_some_and(|(_, it)| Some(it.claim.incarnation) == own))
+    }
+
+    /// Creates topics. From feature level 7 on, they must fit, and are closed to clients.
+    ///
+    /// # Errors
+    /// The controller is unavailable, or rejects them.
+    pub async fn begin_restore(
+        &self,
+        topics: Vec<RestoredTopic>,
+        validate_only: bool,
+        deadline: Instant,
+    ) -> Result<()> {
+        if self.metadata.image().feature_level >= FeatureLevel::AUTOPILOT {
+            return Box::pin(
+                self.metadata
+                    .administer(RemoteCommand::BeginRestore { topics, validate_only }, deadline),
+            )
+            .await
+            .map(drop);
+        }
+        for topic in topics.into_iter().filter(|_| !validate_only) {
+            self.command(RemoteCommand::RestoreTopic(Box::new(RestoredTopic {
+                restore: None,
+                ..topic
+            })))
+            .await?;
+        }
+        Ok(())
+    }
+
     /// Deletes records of a compacted partition that is still being downloaded, so that it can
     /// continue after a lost object. Returns the new log start, or `None` for other partitions.
     ///
@@ -248,6 +319,18 @@ impl Tier {
         }
         self.command(RemoteCommand::RaiseStart { id, epoch, start }).await?;
         Ok(Some(start.max(log.start)))
+    }
+}
+
+impl RecoveryPoint {
+    /// The state of a topic while it is restored from this point.
+    #[must_use]
+    pub fn restore_of(&self, topic: &Topic, id: String) -> TopicRestore {
+        let sizes = self
+            .image()
+            .partitions_of(topic.id)
+            .map(|(id, _)| self.image().remote.log(id).manifest.map_or(0, |it| it.bytes));
+        TopicRestore { id, source: "the bucket".to_owned(), partition_bytes: sizes.collect() }
     }
 }
 

@@ -43,7 +43,14 @@ impl Authority {
     pub fn open(issued: &Issued) -> Result<Self, String> {
         let key = KeyPair::from_pem(&issued.key).map_err(|error| format!("its key: {error}"))?;
         let issuer = Issuer::from_ca_cert_pem(&issued.certificate, key);
-        issuer.map(Self).map_err(|error| error.to_string())
+        let issuer = issuer.map_err(|error| error.to_string())?;
+        let (_, pem) = x509_parser::pem::parse_x509_pem(issued.certificate.as_bytes())
+            .map_err(|error| error.to_string())?;
+        let end = pem.parse_x509().map_err(|error| error.to_string())?.validity().not_after;
+        if end.to_datetime() <= OffsetDateTime::now_utc() {
+            return Err(format!("it expired on {end}: create a new CA in another directory"));
+        }
+        Ok(Self(issuer))
     }
 
     /// A certificate for a node that is reached at `hosts`, names or addresses, and that shows

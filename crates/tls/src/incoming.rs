@@ -63,7 +63,7 @@ impl Incoming {
             let shaking = shake_hands(&tls, stream, protocol, plain);
             let done = tokio::time::timeout(HANDSHAKE_TIMEOUT, shaking).await;
             match done.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-                Ok(stream) => Some((stream, from)),
+                Ok(stream) => Some((stream?, from)),
                 Err(error) => {
                     tls.failed.fetch_add(1, Relaxed);
                     match handshake_cause(&error).filter(|cause| tls.failures.admits(cause)) {
@@ -101,18 +101,19 @@ async fn drain(mut stream: BufReader<Stream>) -> io::Result<u64> {
     tokio::io::copy(&mut stream.take(MAX_DRAINED_BYTES), &mut tokio::io::sink()).await
 }
 
+/// `None` if the peer closes the connection without sending anything, as probes do.
 async fn shake_hands(
     tls: &Tls,
     stream: Stream,
     protocol: Protocol,
     plain: Plain,
-) -> io::Result<Stream> {
+) -> io::Result<Option<Stream>> {
     // Room for that byte, so that later reads pass by it.
     let mut stream = BufReader::with_capacity(1, stream);
-    let first = *stream.fill_buf().await?.first().ok_or(io::ErrorKind::UnexpectedEof)?;
+    let Ok(&[first, ..]) = stream.fill_buf().await else { return Ok(None) };
     if first != HANDSHAKE_RECORD {
         return match plain {
-            Plain::Allowed => Ok(Stream::new(stream)),
+            Plain::Allowed => Ok(Some(Stream::new(stream))),
             Plain::Refused => Err(io::Error::other("the client did not use TLS")),
         };
     }
@@ -127,5 +128,5 @@ async fn shake_hands(
     };
     let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
     let chain = certificates.iter().map(|certificate| certificate[..].into()).collect();
-    Ok(Stream::with_peer(stream, Peer::Secure { chain }))
+    Ok(Some(Stream::with_peer(stream, Peer::Secure { chain })))
 }

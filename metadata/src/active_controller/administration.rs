@@ -177,7 +177,15 @@ pub(crate) async fn decide_here(
             if let Call::ReassignPartitions(request) = &call {
                 autopilot_calls::check_fit(&context, request.clone()).await?;
             }
-            let command = requested(&context, call, precondition)?;
+            let mut command = requested(&context, call, precondition)?;
+            if let Command::Remote(remote) = &mut command
+                && let RemoteCommand::BeginRestore { topics, validate_only } = &mut **remote
+            {
+                autopilot_calls::begin_restore(&context, std::mem::take(topics), *validate_only)
+                    .await?;
+                let header = Some(context.header(context.image().offset));
+                return Ok(Answer::Remote(internal::RemoteResponse { header }));
+            }
             answer(&context, quiesce::submit(&context, command).await?)
         }
     }

@@ -148,7 +148,7 @@ pub(crate) async fn receive(
     let image = context.image();
     crate::controller::current_broker(&image, node_id, broker_epoch)?;
     let before = image.placement.pressure(node_id).cloned().unwrap_or_default();
-    let pressure = report.pressure(&before);
+    let pressure = report.pressure(&image, &before);
     context.autopilot.store((node_id, broker_epoch), report);
     if pressure != before && image.feature_level >= FeatureLevel::AUTOPILOT {
         quiesce::submit(

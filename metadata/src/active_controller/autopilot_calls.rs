@@ -4,7 +4,7 @@ use crate::active_controller::autopilot::{self, Snapshot};
 use crate::active_controller::{autopilot_wire, quiesce};
 use crate::context::Context;
 use crate::controller::placement::preview;
-use crate::controller::{Command, PlacementCommand};
+use crate::controller::{Command, PlacementCommand, RemoteCommand, RestoredTopic, restore};
 use crate::planner::usage::awaits_report;
 use crate::planner::{self, Obstacle};
 use crate::records::{AutopilotMode, FeatureLevel, MoveReason};
@@ -115,6 +115,37 @@ pub(super) async fn check_fit(
     overflow
         .await?
         .map_or(Ok(()), |(id, node)| Err(rejection(&snapshot, id, Obstacle::DiskFull(node))))
+}
+
+/// Creates the topics if all of them fit.
+pub(super) async fn begin_restore(
+    context: &Context,
+    mut topics: Vec<RestoredTopic>,
+    validate_only: bool,
+) -> Result<(), ApiError> {
+    let _planning = context.autopilot.scheduler.lock().await;
+    let snapshot = informed_snapshot(context).await?;
+    let planned = snapshot.compute(move |inputs| {
+let image = &restore::preview(inputs.image, &topics)?;
+let is_new = |id| !inputs.image.topics.contains_key(&id);
+let mut placed = planner::restores::place(planner::Inputs { image, ..inputs }, is_new).map_err(|id| {
+let message = format!("the restore does not fit: too few nodes have enough free space for {}. Add space, or restore fewer topics or replicas", autopilot_wire::name(image, id));
+ApiError::new(ErrorReason::InvalidReplicaAssignment, message)
+})?;
+for it in &mut topics {
+it.replicas = image.partitions_of(it.topic.id).filter_map(|(id, _)| placed.remove(&id)).collect();
+}
+topics.retain(|it| !validate_only && !it.replicas.is_empty());
+Ok::<_, ApiError>(topics)
+});
+    for topic in planned.await?? {
+        quiesce::submit(
+            context,
+            Command::Remote(Box::new(RemoteCommand::RestoreTopic(Box::new(topic)))),
+        )
+        .await?;
+    }
+    Ok(())
 }
 
 fn rejection(snapshot: &Snapshot, id: PartitionId, obstacle: Obstacle) -> ApiError {

@@ -15,6 +15,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tonic::Code;
 
 const INTERVAL: Duration = Duration::from_secs(1);
+const PADDING: &[u8] = &[0; 1500];
 
 /// Runs until the node shuts down.
 pub(crate) async fn run(context: Arc<Context>) {
@@ -59,7 +60,8 @@ async fn ping(
     };
     if let Ok(mut client) = client {
         let due = Instant::now() + network.round_trip();
-        let response = match client.ping(PingRequest { node_id: context.options.node_id.0 }).await {
+        let request = PingRequest { node_id: context.options.node_id.0, padding: PADDING.into() };
+        let response = match client.ping(request).await {
             Ok(response) => Some(response.into_inner()),
             // An older release.
             Err(status) => (status.code() == Code::Unimplemented)

@@ -33,7 +33,8 @@ pub(super) fn go_home(
     partition: &Partition,
 ) -> Option<PartitionChanged> {
     let preferred = *partition.replicas.first()?;
-    if !partition.isr.contains(&preferred)
+    if partition.leader == Some(preferred)
+        || !partition.isr.contains(&preferred)
         || !image.can_serve(preferred, id)
         || image.lacks_space(preferred, id)
     {

@@ -44,7 +44,7 @@ pub(super) fn run(draft: &mut Draft, command: MirrorCommand) -> Result<Reply, Ap
 pub(super) fn check_options(image: &Image, request: &AlterTopicConfig) -> Result<(), ApiError> {
     let mut names = request.set.keys().chain(&request.unset);
     match names.any(|name| MIRRORED_OPTIONS.contains(&name.as_str())) {
-        true => image.check_writable(&request.name),
+        true => image.check_not_copying(&request.name),
         false => Ok(()),
     }
 }

@@ -49,7 +49,7 @@ mod redundancy;
 mod remote;
 mod remote_command;
 mod requests;
-mod restore;
+pub(crate) mod restore;
 mod sessions;
 mod settings;
 mod tiering;
@@ -88,7 +88,7 @@ pub use producer_ids::PRODUCER_ID_BLOCK;
 pub use redundancy::inherit_redundancy;
 pub use remote_command::{RemoteCommand, RestoredTopic};
 pub use requests::{MAX_REMEMBERED_REQUESTS, REMEMBERED_REQUESTS_MS};
-pub use topics::{MAX_TOPIC_NAME_BYTES, check_topic_name, unknown_topic};
+pub use topics::{MAX_TOPIC_NAME_BYTES, check_topic_name, plan_topic, unknown_topic};
 
 pub use voters::{check_removable, check_replaceable};
 

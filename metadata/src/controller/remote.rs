@@ -26,6 +26,12 @@ pub(super) fn run(draft: &mut Draft, command: RemoteCommand) -> Result<Reply, Ap
         }
         RemoteCommand::RestoreTopic(topic) => restore::topic(draft, *topic)?,
         RemoteCommand::RestoreRecords(records) => restore::records(draft, records)?,
+        RemoteCommand::BeginRestore { .. } => {
+            return Err(ApiError::new(R::Internal, "the restore was not planned"));
+        }
+        RemoteCommand::FinishRestore { topics, now_ms } => {
+            topics.into_iter().for_each(|id| restore::finish(draft, id, now_ms))
+        }
     }
     Ok(Reply::RemoteChanged)
 }

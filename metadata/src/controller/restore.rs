@@ -1,23 +1,41 @@
-//! Adds the metadata of a lost cluster to this one.
+//! Adds the metadata of a backup or a lost cluster to this one.
 
 use super::RestoredTopic;
 use super::access::{MAX_ACLS, MAX_USERS};
 use super::draft::Draft;
+use super::partitions::confirmed;
 use super::topics::{check_topic_name, create_partitions, first_state, replication_factor};
-use crate::image::{Partition, Topic};
+use crate::image::{Image, Partition, Topic};
 use crate::planner::initial::{candidates, place};
-use crate::records::{MetadataRecord as Record, RemoteChanged, RemoteLog, Tiering};
+use crate::records::{
+    MetadataRecord as Record, PartitionChanged, RemoteChanged, RemoteLog, Tiering, TopicRestore,
+};
 use ottla_proto::v1::ErrorReason;
-use ottla_proto::{ApiError, MetadataOffset, PartitionId};
+use ottla_proto::{ApiError, LeaderEpoch, MetadataOffset, PartitionId, TopicId};
+
+/// No partition has elections this often for long. Kafka's epochs have 31 bits.
+const MS_PER_EPOCH: i64 = 5_000;
+const MAX_FIRST_EPOCH: i64 = 1 << 30;
+
+/// The image once the topics are created.
+pub(crate) fn preview(image: &Image, topics: &[RestoredTopic]) -> Result<Image, ApiError> {
+    let mut draft = Draft::on(image);
+    topics.iter().try_for_each(|it| topic(&mut draft, it.clone()))?;
+    Ok(draft.finish().1)
+}
 
 pub(super) fn topic(draft: &mut Draft, restored: RestoredTopic) -> Result<(), ApiError> {
-    let RestoredTopic { topic, replication_factor: factor, partitions } = restored;
+    let RestoredTopic { topic, replication_factor: factor, partitions, restore, replicas } =
+        restored;
     let image = draft.image().clone();
     if image.topics.contains_key(&topic.id) || image.deleted.contains_key(&topic.id) {
         return Ok(());
     }
     check_topic_name(&topic.name)?;
-    if image.topic_ids.contains_key(&topic.name) {
+    if let Some(existing) = image.topic_ids.get(&topic.name) {
+        if image.restore_of(*existing).zip(restore).is_some_and(|(known, new)| known.id == new.id) {
+            return Ok(());
+        }
         let message = format!("topic `{}` already exists", topic.name);
         return Err(ApiError::new(ErrorReason::TopicAlreadyExists, message));
     }
@@ -27,9 +45,26 @@ pub(super) fn topic(draft: &mut Draft, restored: RestoredTopic) -> Result<(), Ap
     let (id, candidates) = (topic.id, candidates(&image));
     let factor = factor.min(u32::try_from(candidates.len()).unwrap_or(u32::MAX));
     let factor = replication_factor(factor, &candidates)?;
-    let assignments = place(&candidates, topic.partitions, factor, id.0.as_u64_pair().1);
+    // Nodes may have failed or left since the plan.
+    let is_valid = |nodes: &Vec<_>| {
+        nodes.iter().any(|it| image.is_active(*it))
+            && nodes.iter().all(|node| candidates.iter().any(|it| it.node == *node))
+    };
+    let assignments = match replicas.len() == partitions.len() && replicas.iter().all(is_valid) {
+        true => replicas,
+        false => place(&candidates, topic.partitions, factor, id.0.as_u64_pair().1),
+    };
     draft.push(Topic { memory_until: MetadataOffset(0), ..topic });
     let tiering = draft.image().topics[&id].tiering();
+    // Uploaded segments are evicted when space is low.
+    let restore = restore.map(|it| {
+        if tiering == Tiering::Offload {
+            TopicRestore { partition_bytes: Vec::new(), ..it }
+        } else {
+            it
+        }
+    });
+    draft.extend(image.placement.edit_topic(id, |it| it.restore = restore));
     for ((index, replicas), (leader_epoch, log)) in (0..).zip(assignments).zip(partitions) {
         let id = PartitionId { topic: id, index };
         let state = Partition { leader_epoch, ..first_state(&image, replicas) };
@@ -41,6 +76,24 @@ pub(super) fn topic(draft: &mut Draft, restored: RestoredTopic) -> Result<(), Ap
         }
     }
     Ok(())
+}
+
+/// Opens a topic to clients, in a leader epoch above all that the original topic can have had.
+///
+/// librdkafka ignores leaders with a lower epoch than it has seen, even for a re-created topic. And a
+/// consumer that is ahead of the copy learns that its epoch ended with the restored records.
+pub(super) fn finish(draft: &mut Draft, topic: TopicId, now_ms: i64) {
+    let image = draft.image().clone();
+    let Some(opened) = image.placement.edit_topic(topic, |it| it.restore = None) else { return };
+    let epoch = LeaderEpoch((now_ms / MS_PER_EPOCH).clamp(0, MAX_FIRST_EPOCH) as u32);
+    let led =
+        image.partitions_of(topic).filter(|(_, it)| it.leader.is_some() && it.leader_epoch < epoch);
+    draft.extend(led.map(|(id, it)| PartitionChanged {
+        leader: Some(it.leader.into()),
+        leader_epoch: epoch,
+        ..confirmed(id, it)
+    }));
+    draft.push(opened);
 }
 
 pub(super) fn records(draft: &mut Draft, records: Vec<Record>) -> Result<(), ApiError> {

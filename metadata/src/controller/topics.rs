@@ -58,7 +58,7 @@ pub fn check_topic_name(name: &str) -> Result<(), ApiError> {
 }
 
 pub(super) fn create(draft: &mut Draft, request: &CreateTopic) -> Result<Reply, ApiError> {
-    let planned = plan(draft.image(), request)?;
+    let planned = plan_topic(draft.image(), request)?;
     if !request.validate_only {
         write_down(draft, &planned);
         pin(draft, planned.topic.id, &request.assignments);
@@ -159,7 +159,10 @@ pub(super) fn invalid_config(error: ConfigError) -> ApiError {
 }
 
 /// Checks the request and places the replicas.
-fn plan(image: &Image, request: &CreateTopic) -> Result<PlannedTopic, ApiError> {
+///
+/// # Errors
+/// The topic exists, or the request is invalid.
+pub fn plan_topic(image: &Image, request: &CreateTopic) -> Result<PlannedTopic, ApiError> {
     let is_of_coordinators = COORDINATOR_TOPICS.contains(&request.name.as_str());
     if !is_of_coordinators && request.name != AUDIT_TOPIC {
         check_topic_name(&request.name)?;

@@ -78,11 +78,20 @@ impl Mirrors {
 }
 
 impl Image {
-    /// Rejects a change to a topic that is mirrored, or being restored from the bucket.
+    /// Rejects a client's change to a topic that is mirrored or being restored.
+    ///
+    /// # Errors
+    /// `TOPIC_READ_ONLY`, or `LEADER_NOT_AVAILABLE` during a restore.
+    pub fn check_writable(&self, topic: &str) -> Result<(), ApiError> {
+        self.check_restored(topic)?;
+        self.check_not_copying(topic)
+    }
+
+    /// Rejects a change to a topic whose leaders copy its records from a mirror's source or the bucket.
     ///
     /// # Errors
     /// `TOPIC_READ_ONLY`, or `LEADER_NOT_AVAILABLE` during a download from the bucket.
-    pub fn check_writable(&self, topic: &str) -> Result<(), ApiError> {
+    pub fn check_not_copying(&self, topic: &str) -> Result<(), ApiError> {
         if !self.remote.restoring.is_empty()
             && self.topic_ids.get(topic).is_some_and(|id| self.remote.is_restoring(*id))
         {

@@ -12,6 +12,7 @@ mod offline;
 mod placement;
 mod remote;
 mod replay;
+mod restores;
 mod settings;
 mod snapshot;
 #[cfg(test)]

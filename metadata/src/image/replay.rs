@@ -325,7 +325,14 @@ impl Image {
     fn replay_change(&mut self, r: &PartitionChanged) -> Result<(), String> {
         let id = r.partition;
         let known = self.partitions.get(&id).ok_or_else(|| format!("unknown partition {id}"))?;
-        let steps = u32::from(r.leader.is_some());
+        let steps = match r.leader {
+            None => 0,
+            // The end of a restore skips the epochs of the original topic.
+            Some(_) if self.restore_of(id.topic).is_some() => {
+                r.leader_epoch.0.saturating_sub(known.leader_epoch.0).max(1)
+            }
+            Some(_) => 1,
+        };
         if Some(r.partition_epoch.0) != known.partition_epoch.0.checked_add(1)
             || Some(r.leader_epoch.0) != known.leader_epoch.0.checked_add(steps)
         {

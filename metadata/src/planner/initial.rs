@@ -9,7 +9,7 @@
 //!   the brokers of a small rack.
 //! - Within a rack, active brokers come first.
 //! - Brokers with crowded disks get none, if the others suffice for these rules.
-//! - The order is drawn anew after each round over the active brokers. So when a broker dies,
+//! - The order is shuffled again after each round over the active brokers. So when a broker dies,
 //!   its leaderships are spread over all others and do not all go to the next one.
 
 use crate::image::Image;

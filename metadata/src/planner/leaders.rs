@@ -117,6 +117,7 @@ fn balance_by(model: &mut Model<'_>, weight: fn(&Part<'_>) -> Option<f64>) {
     let (nodes, mut loads) = (eligible_nodes(model), vec![0.0; model.nodes.len()]);
     model.parts.iter().for_each(|it| loads[it.nodes[0]] += weight(it).unwrap_or(0.0));
     level_out(
+        model.scan_steps(),
         &mut loads,
         nodes,
         |loads, node| loads[node],

@@ -6,6 +6,7 @@
 //! | module | goal |
 //! |---|---|
 //! | `initial` | new partitions |
+//! | `restores` | space for topics that are about to be restored |
 //! | `required` | healing, drains and replication factors |
 //! | `replicas` | space, racks, and even shares of replicas and bytes |
 //! | `leaders` | even shares of each topic's leaders, and of traffic |
@@ -18,6 +19,7 @@ pub(crate) mod outages;
 pub(crate) mod redundancy;
 mod replicas;
 mod required;
+pub(crate) mod restores;
 mod schedule;
 mod types;
 pub(crate) mod usage;

@@ -15,6 +15,8 @@ use std::ops::Range;
 
 /// The most moves that one balancing goal adds to a plan. Later plans continue.
 pub(super) const MAX_STEPS: usize = 1000;
+/// The replicas that these steps may examine together, in about a second.
+const MAX_SCANNED: usize = 1_000_000;
 
 /// Stands for a disk whose space is unknown.
 const UNLIMITED: DiskUsage =
@@ -48,7 +50,7 @@ pub(super) struct Disk {
     pub(super) capacity: f64,
     pub(super) assigned: f64,
     /// What further copies may use. A replica that leaves frees nothing until it is deleted.
-    spare: f64,
+    pub(super) spare: f64,
     /// Whether its node has paused the copies to it.
     pub(super) is_paused: bool,
 }
@@ -152,7 +154,9 @@ impl<'a> Model<'a> {
         }
         let topic = self.topics.len() - 1;
         self.topics[topic].parts.end += 1;
-        let (mut bytes, mut traffic) = (0.0, 0.0);
+        let reserved =
+            image.restore_of(id.topic).and_then(|it| it.partition_bytes.get(id.index as usize));
+        let (mut bytes, mut traffic) = (reserved.map_or(0.0, |it| *it as f64), 0.0);
         for replica in nodes.iter().filter_map(|node| self.reported(id, *node)) {
             // A former leader's average decays while that of its successor grows.
             (bytes, traffic) =
@@ -176,6 +180,12 @@ impl<'a> Model<'a> {
             is_movable,
         });
         self.place(part, nodes);
+    }
+
+    /// The limit for a goal whose every step examines all replicas of a node.
+    pub(super) fn scan_steps(&self) -> usize {
+        let largest = self.nodes.iter().map(|it| it.parts.len()).max().unwrap_or(0);
+        MAX_SCANNED.div_ceil(largest.max(1)).min(MAX_STEPS)
     }
 
     pub(super) fn index_of(&self, id: NodeId) -> Option<usize> {

@@ -28,13 +28,14 @@ pub(super) fn is_uneven(model: &Model<'_>, high: f64, low: f64) -> bool {
 
 /// Calls `step` for the pair with the highest and lowest load, until it has failed for every pair.
 pub(super) fn level_out<S>(
+    max_steps: usize,
     state: &mut S,
     mut items: Vec<usize>,
     load: impl Fn(&S, usize) -> f64,
     mut step: impl FnMut(&mut S, usize, usize) -> bool,
 ) {
     let mut exhausted = BTreeSet::new();
-    for _ in 0..MAX_STEPS {
+    for _ in 0..max_steps {
         items.sort_by(|a, b| load(state, *b).total_cmp(&load(state, *a)).then(a.cmp(b)));
         let mut pairs = items
             .iter()
@@ -136,23 +137,29 @@ pub(super) fn spread_over_racks(model: &mut Model<'_>) {
 /// Fills new nodes even while all disks are almost empty.
 pub(super) fn balance_counts(model: &mut Model<'_>) {
     let count = |model: &Model<'_>, node: usize| model.nodes[node].parts.len() as f64;
-    level_out(model, model.available_nodes().collect(), count, |model, from, to| {
-        let (high, low) = (count(model, from), count(model, to));
-        if high - low < 2.0 || !is_uneven(model, high, low) {
-            return false;
-        }
-        let range = utilization_range(model);
-        let best = model.nodes[from]
-            .parts
-            .iter()
-            .copied()
-            .filter(|&it| {
-                keeps_bytes_even(model, &range, it, from, to)
-                    && keeps_leaders_even(model, it, from, to)
-            })
-            .max_by_key(|&it| preference(model, it, from, to));
-        best.map(|part| model.replace(part, from, to, MoveReason::Balance)).is_some()
-    });
+    level_out(
+        model.scan_steps(),
+        model,
+        model.available_nodes().collect(),
+        count,
+        |model, from, to| {
+            let (high, low) = (count(model, from), count(model, to));
+            if high - low < 2.0 || !is_uneven(model, high, low) {
+                return false;
+            }
+            let range = utilization_range(model);
+            let best = model.nodes[from]
+                .parts
+                .iter()
+                .copied()
+                .filter(|&it| {
+                    keeps_bytes_even(model, &range, it, from, to)
+                        && keeps_leaders_even(model, it, from, to)
+                })
+                .max_by_key(|&it| preference(model, it, from, to));
+            best.map(|part| model.replace(part, from, to, MoveReason::Balance)).is_some()
+        },
+    );
 }
 
 pub(super) fn relieve_disks(model: &mut Model<'_>) {
@@ -172,7 +179,7 @@ fn move_bytes(model: &mut Model<'_>, floor: f64, reason: MoveReason) {
         .map(|it| &model.disks[*it])
         .fold((0.0, 0.0), |sum, it| (sum.0 + it.assigned, sum.1 + it.capacity));
     let mean = totals.0 / totals.1;
-    level_out(model, disks, utilization, |model, source, target| {
+    level_out(model.scan_steps(), model, disks, utilization, |model, source, target| {
         let (high, low) = (utilization(model, source), utilization(model, target));
         let (from, to) = (model.disks[source].node, model.disks[target].node);
         if high < floor || high - low <= TOLERANCE || model.emptiest_disk(to) != target {

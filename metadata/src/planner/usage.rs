@@ -64,7 +64,7 @@ impl DiskUsage {
 
 impl UsageReport {
     /// The part of the report that the metadata stores, because elections and new topics depend on it.
-    pub(crate) fn pressure(&self, before: &DiskPressure) -> DiskPressure {
+    pub(crate) fn pressure(&self, image: &Image, before: &DiskPressure) -> DiskPressure {
         let all = |test: &dyn Fn(&DiskUsage) -> bool| {
             !self.disks.is_empty() && self.disks.values().all(test)
         };
@@ -75,6 +75,15 @@ impl UsageReport {
         let full = self.replicas.iter().filter(|(_, it)| {
             !is_full && self.disks.get(&it.disk).is_some_and(|disk| disk.is_full)
         });
-        DiskPressure { is_crowded, is_full, full_replicas: full.map(|(id, _)| *id).collect() }
+        let paused = self.replicas.iter().filter(|(id, it)| {
+            image.restore_of(id.topic).is_some()
+                && self.disks.get(&it.disk).is_some_and(|disk| disk.free_bytes < disk.headroom())
+        });
+        DiskPressure {
+            is_crowded,
+            is_full,
+            full_replicas: full.map(|(id, _)| *id).collect(),
+            paused_restores: paused.map(|(id, _)| *id).collect(),
+        }
     }
 }

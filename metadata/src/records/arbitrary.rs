@@ -445,7 +445,14 @@ pub(crate) fn record() -> impl Strategy<Value = MetadataRecord> {
         mirror().prop_map(MetadataRecord::from),
         remote().prop_map(MetadataRecord::from),
         (partition_id(), any::<Option<u32>>()).prop_map(|(id, replication_factor)| {
-            let value = super::TopicPlacement { replication_factor, pinned: [id.index].into() };
+            let value = super::TopicPlacement {
+                replication_factor,
+                pinned: [id.index].into(),
+                restore: replication_factor.map(|it| super::TopicRestore {
+                    partition_bytes: vec![it.into()],
+                    ..Default::default()
+                }),
+            };
             super::PlacementChanged::Topic(id.topic, value).into()
         }),
         any::<(u64, u64)>().prop_map(|(from, id)| super::HistoryExtended {

@@ -71,7 +71,7 @@ pub use partition::{
 };
 pub use placement::{
     AutopilotMode, ClusterPlacement, DiskPressure, MoveReason, NodePlacement, Outage,
-    PlacementChanged, TopicPlacement,
+    PlacementChanged, TopicPlacement, TopicRestore,
 };
 pub use producer_ids::ProducerIdsAllocated;
 pub use remote::{

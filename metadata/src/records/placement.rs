@@ -59,6 +59,9 @@ pub struct DiskPressure {
     pub is_full: bool,
     /// If only some disks do: their replicas.
     pub full_replicas: BTreeSet<PartitionId>,
+    /// The replicas that are being restored onto a disk without headroom.
+    #[serde(default)]
+    pub paused_restores: BTreeSet<PartitionId>,
 }
 
 impl DiskPressure {
@@ -82,6 +85,19 @@ pub struct TopicPlacement {
     pub replication_factor: Option<u32>,
     /// The partitions whose replicas an operator chose. The autopilot does not balance them.
     pub pinned: BTreeSet<u32>,
+    #[serde(default)]
+    pub restore: Option<TopicRestore>,
+}
+
+/// An unfinished restore from a backup or a bucket. It closes its topic to clients.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TopicRestore {
+    /// The same in every attempt.
+    pub id: String,
+    /// A description for operators.
+    pub source: String,
+    /// The space that the planner reserves for each replica, by partition.
+    pub partition_bytes: Vec<u64>,
 }
 
 /// Why the planner moves a partition. Earlier is more urgent.

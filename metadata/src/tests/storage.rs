@@ -266,7 +266,11 @@ async fn every_kind_of_fact_survives_a_restart() {
         .into(),
         PlacementChanged::Topic(
             topic(),
-            TopicPlacement { replication_factor: Some(2), pinned: [0].into() },
+            TopicPlacement {
+                replication_factor: Some(2),
+                pinned: [0].into(),
+                restore: Some(Default::default()),
+            },
         )
         .into(),
         PlacementChanged::Cluster(Default::default()).into(),

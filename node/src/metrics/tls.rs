@@ -7,18 +7,7 @@ use std::fmt;
 /// Without TLS the metrics exist and have no values, so that an alert can ask for them.
 pub(super) fn encode(to: &mut Encoder<'_>, certificates: &Certificates) -> fmt::Result {
     let help = "Expiry of the certificates in use, in seconds since the Unix epoch";
-    let mut ends = Vec::new();
-    for (listener, tls) in &certificates.0 {
-        let expiry = tls.expiry();
-        let all = [
-            ("tls_certificate", expiry.own),
-            ("tls_ca", expiry.ca),
-            ("tls_client_ca", expiry.client_ca),
-        ];
-        ends.extend(
-            all.into_iter().filter_map(|(option, end)| Some((listener.option(option), end?))),
-        );
-    }
+    let ends = certificates.expiries();
     let ends = ends.iter().map(|(option, end)| ([("option", option.as_str())], *end));
     to.gauges(("tls_certificate_expiry_timestamp", help, SECONDS), ends)?;
     let help = "Connections that were closed because their TLS handshake failed";

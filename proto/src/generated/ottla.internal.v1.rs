@@ -761,11 +761,14 @@ pub struct BrokerFitness {
     #[prost(uint64, repeated, tag = "3")]
     pub unreachable: ::prost::alloc::vec::Vec<u64>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PingRequest {
     /// The sender.
     #[prost(uint64, tag = "1")]
     pub node_id: u64,
+    /// Exceeds one Ethernet frame, so that a link which drops large packets counts as broken.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub padding: ::prost::bytes::Bytes,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PingResponse {

@@ -5013,6 +5013,819 @@ pub mod cluster_service_server {
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindCoordinatorRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FindCoordinatorResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(uint64, tag = "2")]
+    pub node_id: u64,
+    #[prost(message, optional, tag = "3")]
+    pub endpoint: ::core::option::Option<Endpoint>,
+    /// Increases with each change of coordinator. The response with the higher epoch is newer,
+    /// whichever node sent it.
+    #[prost(uint32, tag = "4")]
+    pub coordinator_epoch: u32,
+}
+/// Partitions of one topic.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicPartitions {
+    /// 16 bytes.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+    /// Set only in responses.
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, repeated, tag = "3")]
+    pub partitions: ::prost::alloc::vec::Vec<u32>,
+}
+/// The topics that a member consumes.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Subscription {
+    /// Topic names. The topics need not exist yet.
+    #[prost(string, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Also subscribes to topics whose whole name matches this regular expression (RE2 syntax), except
+    /// internal topics.
+    #[prost(string, optional, tag = "2")]
+    pub pattern: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HeartbeatRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// A unique ID chosen by the member, such as a UUID.
+    #[prost(string, tag = "2")]
+    pub member_id: ::prost::alloc::string::String,
+    /// 0 to join; otherwise the epoch from the last response.
+    #[prost(uint32, tag = "3")]
+    pub member_epoch: u32,
+    /// Identifies a static member across restarts. Send only when joining.
+    #[prost(string, optional, tag = "6")]
+    pub instance_id: ::core::option::Option<::prost::alloc::string::String>,
+    /// The assignor prefers partitions with a replica in this rack. Send only when joining.
+    #[prost(string, optional, tag = "7")]
+    pub rack: ::core::option::Option<::prost::alloc::string::String>,
+    /// Time allowed for releasing revoked partitions, in milliseconds; 0 means five minutes.
+    #[prost(uint32, tag = "8")]
+    pub rebalance_timeout_ms: u32,
+    /// Send when joining and on change.
+    #[prost(message, optional, tag = "9")]
+    pub subscription: ::core::option::Option<Subscription>,
+    /// `uniform` (default), `sticky` or `range`. Send when joining and on change. The group uses the
+    /// most requested one.
+    #[prost(string, optional, tag = "10")]
+    pub assignor: ::core::option::Option<::prost::alloc::string::String>,
+    /// The partitions that the member currently consumes. Send when joining (empty), after a lost
+    /// response, and after every `assignment`, even an unchanged one: the group waits for it. It is
+    /// always safe to send.
+    #[prost(message, optional, tag = "11")]
+    pub owned: ::core::option::Option<OwnedPartitions>,
+    /// A human-readable label.
+    #[prost(string, tag = "12")]
+    pub client_id: ::prost::alloc::string::String,
+    /// Must increase with every request of this member, including retries, so that a delayed request
+    /// is detected. It fails with `INVALID_REQUEST` if a later one has changed the member's
+    /// partitions. 0 disables the check.
+    #[prost(uint64, tag = "13")]
+    pub sequence: u64,
+    #[prost(oneof = "heartbeat_request::Departure", tags = "4, 5")]
+    pub departure: ::core::option::Option<heartbeat_request::Departure>,
+}
+/// Nested message and enum types in `HeartbeatRequest`.
+pub mod heartbeat_request {
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Departure {
+        /// Leaves the group permanently.
+        #[prost(bool, tag = "4")]
+        Leave(bool),
+        /// Leaves temporarily: a static member keeps its partitions if it returns within its session
+        /// timeout.
+        #[prost(bool, tag = "5")]
+        Pause(bool),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct OwnedPartitions {
+    #[prost(message, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<TopicPartitions>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HeartbeatResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// For the next request.
+    #[prost(uint32, tag = "2")]
+    pub member_epoch: u32,
+    /// The maximum time until the next heartbeat.
+    #[prost(uint32, tag = "3")]
+    pub heartbeat_interval_ms: u32,
+    /// The member's full assignment; absent if unchanged. The member must release all other partitions
+    /// and confirm with `owned`.
+    #[prost(message, optional, tag = "4")]
+    pub assignment: ::core::option::Option<OwnedPartitions>,
+    /// The member's partitions are not reassigned for this long after it sent the request, even if the
+    /// coordinator changes. Without a newer response by then, it should stop delivering records. It is
+    /// removed shortly afterwards.
+    #[prost(uint32, tag = "5")]
+    pub session_timeout_ms: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OffsetCommit {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// Offset of the next record to read.
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+    /// Leader epoch of the last record read, if known.
+    #[prost(uint32, optional, tag = "4")]
+    pub leader_epoch: ::core::option::Option<u32>,
+    /// For the member's own use; up to 4,096 bytes.
+    #[prost(string, tag = "5")]
+    pub metadata: ::prost::alloc::string::String,
+    /// The 16-byte ID of the topic that was read. If set, `topic` is ignored. Without it, an offset of
+    /// a deleted topic may be committed to a new topic of the same name.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub topic_id: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct CommitOffsetsRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// Omit to commit for an empty group, which needs no membership.
+    #[prost(string, optional, tag = "2")]
+    pub member_id: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint32, tag = "3")]
+    pub member_epoch: u32,
+    #[prost(message, repeated, tag = "4")]
+    pub offsets: ::prost::alloc::vec::Vec<OffsetCommit>,
+    /// If set, the offsets take effect when this transaction commits.
+    #[prost(message, optional, tag = "5")]
+    pub transaction: ::core::option::Option<TransactionOfProducer>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TransactionOfProducer {
+    #[prost(string, tag = "1")]
+    pub transactional_id: ::prost::alloc::string::String,
+    #[prost(int64, tag = "2")]
+    pub producer_id: i64,
+    #[prost(int32, tag = "3")]
+    pub producer_epoch: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CommitOffsetsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FetchOffsetsRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// Empty means all partitions.
+    #[prost(message, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<TopicPartitions>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CommittedOffset {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+    #[prost(uint64, tag = "4")]
+    pub offset: u64,
+    #[prost(uint32, optional, tag = "5")]
+    pub leader_epoch: ::core::option::Option<u32>,
+    #[prost(string, tag = "6")]
+    pub metadata: ::prost::alloc::string::String,
+    /// Milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "7")]
+    pub committed_at_ms: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FetchOffsetsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Omits partitions without a committed offset.
+    #[prost(message, repeated, tag = "2")]
+    pub offsets: ::prost::alloc::vec::Vec<CommittedOffset>,
+    /// Requested partitions that have no committed offset and were created after the group started
+    /// consuming or subscribed to their topic. All their records are new to the group, so read them
+    /// from the start, whatever the reset policy.
+    #[prost(message, repeated, tag = "3")]
+    pub appeared: ::prost::alloc::vec::Vec<TopicPartitions>,
+    /// Requested partitions whose offsets an open transaction or a restore may change. Fetch the
+    /// offsets again before consuming them.
+    #[prost(message, repeated, tag = "4")]
+    pub unstable: ::prost::alloc::vec::Vec<TopicPartitions>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListGroupsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListGroupsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub groups: ::prost::alloc::vec::Vec<ListedGroup>,
+    #[prost(message, optional, tag = "3")]
+    pub coverage: ::core::option::Option<Coverage>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListedGroup {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(enumeration = "GroupState", tag = "2")]
+    pub state: i32,
+    #[prost(uint32, tag = "3")]
+    pub members: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeGroupRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeGroupResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(enumeration = "GroupState", tag = "3")]
+    pub state: i32,
+    #[prost(uint32, tag = "4")]
+    pub epoch: u32,
+    #[prost(string, tag = "5")]
+    pub assignor: ::prost::alloc::string::String,
+    #[prost(message, repeated, tag = "6")]
+    pub members: ::prost::alloc::vec::Vec<GroupMember>,
+    #[prost(message, repeated, tag = "7")]
+    pub offsets: ::prost::alloc::vec::Vec<CommittedOffset>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GroupMember {
+    #[prost(string, tag = "1")]
+    pub member_id: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "2")]
+    pub instance_id: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, optional, tag = "3")]
+    pub rack: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, tag = "4")]
+    pub client_id: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "5")]
+    pub member_epoch: u32,
+    #[prost(message, optional, tag = "6")]
+    pub subscription: ::core::option::Option<Subscription>,
+    /// Partitions that the member may consume.
+    #[prost(message, repeated, tag = "7")]
+    pub assigned: ::prost::alloc::vec::Vec<TopicPartitions>,
+    /// Partitions that it has yet to release.
+    #[prost(message, repeated, tag = "8")]
+    pub revoking: ::prost::alloc::vec::Vec<TopicPartitions>,
+    /// Its target assignment.
+    #[prost(message, repeated, tag = "9")]
+    pub target: ::prost::alloc::vec::Vec<TopicPartitions>,
+    /// The IP address from which it joined; empty if unknown.
+    #[prost(string, tag = "10")]
+    pub host: ::prost::alloc::string::String,
+    /// Whether it is a Kafka client that uses the classic group protocol.
+    #[prost(bool, tag = "11")]
+    pub classic: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteGroupRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteGroupResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeLagRequest {
+    /// Empty means all groups, without history.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeLagResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub partitions: ::prost::alloc::vec::Vec<PartitionLag>,
+    /// The number of partitions not measured because of `max_lag_partitions`.
+    #[prost(uint64, tag = "3")]
+    pub left_out: u64,
+    /// Partitions are missing because a coordinator or a leader did not respond.
+    #[prost(bool, tag = "4")]
+    pub is_incomplete: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PartitionLag {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+    /// Records from the first unread one to the end.
+    #[prost(uint64, tag = "4")]
+    pub records: u64,
+    /// Age of the first unread record; 0 if there is none.
+    #[prost(double, tag = "5")]
+    pub seconds: f64,
+    /// One sample per minute for the last hour, oldest first. Recorded only if the console is enabled.
+    #[prost(message, repeated, tag = "6")]
+    pub before: ::prost::alloc::vec::Vec<LagSample>,
+}
+#[derive(Clone, Copy, PartialEq, ::prost::Message)]
+pub struct LagSample {
+    /// Milliseconds since the Unix epoch.
+    #[prost(int64, tag = "1")]
+    pub at_ms: i64,
+    #[prost(uint64, tag = "2")]
+    pub records: u64,
+    #[prost(double, tag = "3")]
+    pub seconds: f64,
+}
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum GroupState {
+    Unspecified = 0,
+    /// No members; offsets are retained.
+    Empty = 1,
+    /// Some member has yet to release or acquire partitions.
+    Reconciling = 2,
+    Stable = 3,
+}
+impl GroupState {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "GROUP_STATE_UNSPECIFIED",
+            Self::Empty => "GROUP_STATE_EMPTY",
+            Self::Reconciling => "GROUP_STATE_RECONCILING",
+            Self::Stable => "GROUP_STATE_STABLE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "GROUP_STATE_UNSPECIFIED" => Some(Self::Unspecified),
+            "GROUP_STATE_EMPTY" => Some(Self::Empty),
+            "GROUP_STATE_RECONCILING" => Some(Self::Reconciling),
+            "GROUP_STATE_STABLE" => Some(Self::Stable),
+            _ => None,
+        }
+    }
+}
+/// Generated client implementations.
+pub mod group_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Consumer groups: members share the partitions of their subscribed topics and commit their
+    /// offsets. The group's coordinator assigns the partitions (KIP-848). It is the leader of one
+    /// partition of `__consumer_offsets`; other nodes return `NOT_COORDINATOR` with its endpoint.
+    #[derive(Debug, Clone)]
+    pub struct GroupServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl GroupServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> GroupServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> GroupServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            GroupServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Returns a group's coordinator.
+        pub async fn find_coordinator(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FindCoordinatorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindCoordinatorResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.GroupService/FindCoordinator";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        /// Joins or leaves a group, keeps the session alive, and reconciles the assignment.
+        pub async fn heartbeat(
+            &mut self,
+            request: impl tonic::IntoRequest<super::HeartbeatRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::HeartbeatResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.GroupService/Heartbeat";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        /// Commits offsets atomically: all partitions in the request, or none.
+        pub async fn commit_offsets(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CommitOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CommitOffsetsResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.GroupService/CommitOffsets";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        /// Returns a group's committed offsets.
+        pub async fn fetch_offsets(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FetchOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FetchOffsetsResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.GroupService/FetchOffsets";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        /// Lists the groups that this node coordinates. Call every node for a full list.
+        pub async fn list_groups(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListGroupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListGroupsResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.GroupService/ListGroups";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        pub async fn describe_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeGroupResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.GroupService/DescribeGroup";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        /// Returns the lag and lag history of the groups that this node coordinates. Call every node for a
+        /// full list.
+        pub async fn describe_lag(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeLagRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeLagResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.GroupService/DescribeLag";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        /// Deletes an empty group and its offsets.
+        pub async fn delete_group(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteGroupResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.GroupService/DeleteGroup";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod group_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with GroupServiceServer.
+    #[async_trait]
+    pub trait GroupService: std::marker::Send + std::marker::Sync + 'static {
+        /// Returns a group's coordinator.
+        async fn find_coordinator(
+            &self,
+            request: tonic::Request<super::FindCoordinatorRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FindCoordinatorResponse>,
+            tonic::Status,
+        >;
+        /// Joins or leaves a group, keeps the session alive, and reconciles the assignment.
+        async fn heartbeat(
+            &self,
+            request: tonic::Request<super::HeartbeatRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::HeartbeatResponse>,
+            tonic::Status,
+        >;
+        /// Commits offsets atomically: all partitions in the request, or none.
+        async fn commit_offsets(
+            &self,
+            request: tonic::Request<super::CommitOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CommitOffsetsResponse>,
+            tonic::Status,
+        >;
+        /// Returns a group's committed offsets.
+        async fn fetch_offsets(
+            &self,
+            request: tonic::Request<super::FetchOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FetchOffsetsResponse>,
+            tonic::Status,
+        >;
+        /// Lists the groups that this node coordinates. Call every node for a full list.
+        async fn list_groups(
+            &self,
+            request: tonic::Request<super::ListGroupsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListGroupsResponse>,
+            tonic::Status,
+        >;
+        async fn describe_group(
+            &self,
+            request: tonic::Request<super::DescribeGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeGroupResponse>,
+            tonic::Status,
+        >;
+        /// Returns the lag and lag history of the groups that this node coordinates. Call every node for a
+        /// full list.
+        async fn describe_lag(
+            &self,
+            request: tonic::Request<super::DescribeLagRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeLagResponse>,
+            tonic::Status,
+        >;
+        /// Deletes an empty group and its offsets.
+        async fn delete_group(
+            &self,
+            request: tonic::Request<super::DeleteGroupRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteGroupResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Consumer groups: members share the partitions of their subscribed topics and commit their
+    /// offsets. The group's coordinator assigns the partitions (KIP-848). It is the leader of one
+    /// partition of `__consumer_offsets`; other nodes return `NOT_COORDINATOR` with its endpoint.
+    #[derive(Debug)]
+    pub struct GroupServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> GroupServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for GroupServiceServer<T>
+    where
+        T: GroupService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/ottla.v1.GroupService/FindCoordinator" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.find_coordinator(req))
+                }
+                "/ottla.v1.GroupService/Heartbeat" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.heartbeat(req))
+                }
+                "/ottla.v1.GroupService/CommitOffsets" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.commit_offsets(req))
+                }
+                "/ottla.v1.GroupService/FetchOffsets" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.fetch_offsets(req))
+                }
+                "/ottla.v1.GroupService/ListGroups" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.list_groups(req))
+                }
+                "/ottla.v1.GroupService/DescribeGroup" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.describe_group(req))
+                }
+                "/ottla.v1.GroupService/DescribeLag" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.describe_lag(req))
+                }
+                "/ottla.v1.GroupService/DeleteGroup" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.delete_group(req))
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for GroupServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "ottla.v1.GroupService";
+    impl<T> tonic::server::NamedService for GroupServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetMetadataRequest {
     /// Empty means every topic. Unknown topics are omitted from the response.
     #[prost(string, repeated, tag = "1")]
@@ -5087,6 +5900,19 @@ pub struct TopicMetadata {
     /// The keys of `configs` that exist only for compatibility with Kafka.
     #[prost(string, repeated, tag = "6")]
     pub no_effect_configs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Set while the topic is being restored.
+    #[prost(message, optional, tag = "7")]
+    pub restore: ::core::option::Option<TopicRestore>,
+}
+/// An unfinished restore. Until it ends, clients get retriable errors for its topics.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TopicRestore {
+    /// The same in every attempt. At most 64 bytes.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Describes the source to operators. At most 1,024 bytes.
+    #[prost(string, tag = "2")]
+    pub source: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionMetadata {
@@ -5780,6 +6606,9 @@ pub struct TopicSummary {
     /// Set while a change of the replication factor is unfinished.
     #[prost(uint32, optional, tag = "5")]
     pub target_replication_factor: ::core::option::Option<u32>,
+    /// Set while the topic is being restored.
+    #[prost(message, optional, tag = "6")]
+    pub restore: ::core::option::Option<TopicRestore>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeTopicRequest {
@@ -5904,6 +6733,65 @@ pub struct PartitionLoss {
     /// The replicas that are unavailable, and may have the records.
     #[prost(uint64, repeated, tag = "7")]
     pub absent_nodes: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BeginRestoreRequest {
+    #[prost(message, optional, tag = "1")]
+    pub restore: ::core::option::Option<TopicRestore>,
+    #[prost(message, repeated, tag = "2")]
+    pub topics: ::prost::alloc::vec::Vec<begin_restore_request::Topic>,
+    #[prost(bool, tag = "3")]
+    pub validate_only: bool,
+}
+/// Nested message and enum types in `BeginRestoreRequest`.
+pub mod begin_restore_request {
+    /// As in `CreateTopicRequest`.
+    #[derive(Clone, PartialEq, ::prost::Message)]
+    pub struct Topic {
+        #[prost(string, tag = "1")]
+        pub name: ::prost::alloc::string::String,
+        #[prost(uint32, tag = "2")]
+        pub replication_factor: u32,
+        #[prost(map = "string, string", tag = "3")]
+        pub configs: ::std::collections::HashMap<
+            ::prost::alloc::string::String,
+            ::prost::alloc::string::String,
+        >,
+        /// The size that each partition will have.
+        #[prost(uint64, repeated, tag = "4")]
+        pub partition_bytes: ::prost::alloc::vec::Vec<u64>,
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BeginRestoreResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// In the order of the request. Empty with `validate_only`.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub topic_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreOffsetsRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// Topics are identified by name.
+    #[prost(message, repeated, tag = "2")]
+    pub offsets: ::prost::alloc::vec::Vec<OffsetCommit>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreOffsetsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FinishRestoreRequest {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    pub topic_ids: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FinishRestoreResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -6186,6 +7074,40 @@ pub mod topic_service_client {
             let path = "/ottla.v1.TopicService/DescribeTopic";
             crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
+        /// Creates topics that accept only `ImportBatches`, `RestoreOffsets` and `RestoreShareGroup`. Fails
+        /// unless they fit on the disks. Topics of the same restore may exist. Needs feature level 7.
+        pub async fn begin_restore(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BeginRestoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BeginRestoreResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.TopicService/BeginRestore";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        /// Sets a group's offsets in topics that are being restored. The group may have members.
+        pub async fn restore_offsets(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestoreOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreOffsetsResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.TopicService/RestoreOffsets";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        /// Opens topics to clients. Repeating it changes nothing.
+        pub async fn finish_restore(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FinishRestoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FinishRestoreResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.TopicService/FinishRestore";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
     }
 }
 /// Generated server implementations.
@@ -6310,6 +7232,31 @@ pub mod topic_service_server {
             request: tonic::Request<super::DescribeTopicRequest>,
         ) -> std::result::Result<
             tonic::Response<super::DescribeTopicResponse>,
+            tonic::Status,
+        >;
+        /// Creates topics that accept only `ImportBatches`, `RestoreOffsets` and `RestoreShareGroup`. Fails
+        /// unless they fit on the disks. Topics of the same restore may exist. Needs feature level 7.
+        async fn begin_restore(
+            &self,
+            request: tonic::Request<super::BeginRestoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BeginRestoreResponse>,
+            tonic::Status,
+        >;
+        /// Sets a group's offsets in topics that are being restored. The group may have members.
+        async fn restore_offsets(
+            &self,
+            request: tonic::Request<super::RestoreOffsetsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreOffsetsResponse>,
+            tonic::Status,
+        >;
+        /// Opens topics to clients. Repeating it changes nothing.
+        async fn finish_restore(
+            &self,
+            request: tonic::Request<super::FinishRestoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FinishRestoreResponse>,
             tonic::Status,
         >;
     }
@@ -6491,6 +7438,27 @@ pub mod topic_service_server {
                         max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
                     crate::unary::serve(config, req, &self.inner, |it, req| it.describe_topic(req))
+                }
+                "/ottla.v1.TopicService/BeginRestore" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.begin_restore(req))
+                }
+                "/ottla.v1.TopicService/RestoreOffsets" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.restore_offsets(req))
+                }
+                "/ottla.v1.TopicService/FinishRestore" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.finish_restore(req))
                 }
                 _ => {
                     Box::pin(async move {
@@ -7042,819 +8010,6 @@ pub mod bucket_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct FindCoordinatorRequest {
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct FindCoordinatorResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(uint64, tag = "2")]
-    pub node_id: u64,
-    #[prost(message, optional, tag = "3")]
-    pub endpoint: ::core::option::Option<Endpoint>,
-    /// Increases with each change of coordinator. The response with the higher epoch is newer,
-    /// whichever node sent it.
-    #[prost(uint32, tag = "4")]
-    pub coordinator_epoch: u32,
-}
-/// Partitions of one topic.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TopicPartitions {
-    /// 16 bytes.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub topic_id: ::prost::bytes::Bytes,
-    /// Set only in responses.
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(uint32, repeated, tag = "3")]
-    pub partitions: ::prost::alloc::vec::Vec<u32>,
-}
-/// The topics that a member consumes.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Subscription {
-    /// Topic names. The topics need not exist yet.
-    #[prost(string, repeated, tag = "1")]
-    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Also subscribes to topics whose whole name matches this regular expression (RE2 syntax), except
-    /// internal topics.
-    #[prost(string, optional, tag = "2")]
-    pub pattern: ::core::option::Option<::prost::alloc::string::String>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct HeartbeatRequest {
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    /// A unique ID chosen by the member, such as a UUID.
-    #[prost(string, tag = "2")]
-    pub member_id: ::prost::alloc::string::String,
-    /// 0 to join; otherwise the epoch from the last response.
-    #[prost(uint32, tag = "3")]
-    pub member_epoch: u32,
-    /// Identifies a static member across restarts. Send only when joining.
-    #[prost(string, optional, tag = "6")]
-    pub instance_id: ::core::option::Option<::prost::alloc::string::String>,
-    /// The assignor prefers partitions with a replica in this rack. Send only when joining.
-    #[prost(string, optional, tag = "7")]
-    pub rack: ::core::option::Option<::prost::alloc::string::String>,
-    /// Time allowed for releasing revoked partitions, in milliseconds; 0 means five minutes.
-    #[prost(uint32, tag = "8")]
-    pub rebalance_timeout_ms: u32,
-    /// Send when joining and on change.
-    #[prost(message, optional, tag = "9")]
-    pub subscription: ::core::option::Option<Subscription>,
-    /// `uniform` (default), `sticky` or `range`. Send when joining and on change. The group uses the
-    /// most requested one.
-    #[prost(string, optional, tag = "10")]
-    pub assignor: ::core::option::Option<::prost::alloc::string::String>,
-    /// The partitions that the member currently consumes. Send when joining (empty), after a lost
-    /// response, and after every `assignment`, even an unchanged one: the group waits for it. It is
-    /// always safe to send.
-    #[prost(message, optional, tag = "11")]
-    pub owned: ::core::option::Option<OwnedPartitions>,
-    /// A human-readable label.
-    #[prost(string, tag = "12")]
-    pub client_id: ::prost::alloc::string::String,
-    /// Must increase with every request of this member, including retries, so that a delayed request
-    /// is detected. It fails with `INVALID_REQUEST` if a later one has changed the member's
-    /// partitions. 0 disables the check.
-    #[prost(uint64, tag = "13")]
-    pub sequence: u64,
-    #[prost(oneof = "heartbeat_request::Departure", tags = "4, 5")]
-    pub departure: ::core::option::Option<heartbeat_request::Departure>,
-}
-/// Nested message and enum types in `HeartbeatRequest`.
-pub mod heartbeat_request {
-    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Departure {
-        /// Leaves the group permanently.
-        #[prost(bool, tag = "4")]
-        Leave(bool),
-        /// Leaves temporarily: a static member keeps its partitions if it returns within its session
-        /// timeout.
-        #[prost(bool, tag = "5")]
-        Pause(bool),
-    }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct OwnedPartitions {
-    #[prost(message, repeated, tag = "1")]
-    pub topics: ::prost::alloc::vec::Vec<TopicPartitions>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct HeartbeatResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// For the next request.
-    #[prost(uint32, tag = "2")]
-    pub member_epoch: u32,
-    /// The maximum time until the next heartbeat.
-    #[prost(uint32, tag = "3")]
-    pub heartbeat_interval_ms: u32,
-    /// The member's full assignment; absent if unchanged. The member must release all other partitions
-    /// and confirm with `owned`.
-    #[prost(message, optional, tag = "4")]
-    pub assignment: ::core::option::Option<OwnedPartitions>,
-    /// The member's partitions are not reassigned for this long after it sent the request, even if the
-    /// coordinator changes. Without a newer response by then, it should stop delivering records. It is
-    /// removed shortly afterwards.
-    #[prost(uint32, tag = "5")]
-    pub session_timeout_ms: u32,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct OffsetCommit {
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
-    /// Offset of the next record to read.
-    #[prost(uint64, tag = "3")]
-    pub offset: u64,
-    /// Leader epoch of the last record read, if known.
-    #[prost(uint32, optional, tag = "4")]
-    pub leader_epoch: ::core::option::Option<u32>,
-    /// For the member's own use; up to 4,096 bytes.
-    #[prost(string, tag = "5")]
-    pub metadata: ::prost::alloc::string::String,
-    /// The 16-byte ID of the topic that was read. If set, `topic` is ignored. Without it, an offset of
-    /// a deleted topic may be committed to a new topic of the same name.
-    #[prost(bytes = "bytes", tag = "6")]
-    pub topic_id: ::prost::bytes::Bytes,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct CommitOffsetsRequest {
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    /// Omit to commit for an empty group, which needs no membership.
-    #[prost(string, optional, tag = "2")]
-    pub member_id: ::core::option::Option<::prost::alloc::string::String>,
-    #[prost(uint32, tag = "3")]
-    pub member_epoch: u32,
-    #[prost(message, repeated, tag = "4")]
-    pub offsets: ::prost::alloc::vec::Vec<OffsetCommit>,
-    /// If set, the offsets take effect when this transaction commits.
-    #[prost(message, optional, tag = "5")]
-    pub transaction: ::core::option::Option<TransactionOfProducer>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TransactionOfProducer {
-    #[prost(string, tag = "1")]
-    pub transactional_id: ::prost::alloc::string::String,
-    #[prost(int64, tag = "2")]
-    pub producer_id: i64,
-    #[prost(int32, tag = "3")]
-    pub producer_epoch: i32,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CommitOffsetsResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct FetchOffsetsRequest {
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    /// Empty means all partitions.
-    #[prost(message, repeated, tag = "2")]
-    pub partitions: ::prost::alloc::vec::Vec<TopicPartitions>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CommittedOffset {
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(bytes = "bytes", tag = "2")]
-    pub topic_id: ::prost::bytes::Bytes,
-    #[prost(uint32, tag = "3")]
-    pub partition: u32,
-    #[prost(uint64, tag = "4")]
-    pub offset: u64,
-    #[prost(uint32, optional, tag = "5")]
-    pub leader_epoch: ::core::option::Option<u32>,
-    #[prost(string, tag = "6")]
-    pub metadata: ::prost::alloc::string::String,
-    /// Milliseconds since the Unix epoch.
-    #[prost(uint64, tag = "7")]
-    pub committed_at_ms: u64,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct FetchOffsetsResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// Omits partitions without a committed offset.
-    #[prost(message, repeated, tag = "2")]
-    pub offsets: ::prost::alloc::vec::Vec<CommittedOffset>,
-    /// Requested partitions that have no committed offset and were created after the group started
-    /// consuming or subscribed to their topic. All their records are new to the group, so read them
-    /// from the start, whatever the reset policy.
-    #[prost(message, repeated, tag = "3")]
-    pub appeared: ::prost::alloc::vec::Vec<TopicPartitions>,
-    /// Requested partitions whose offsets an open transaction may change. Fetch the offsets again
-    /// before consuming them.
-    #[prost(message, repeated, tag = "4")]
-    pub unstable: ::prost::alloc::vec::Vec<TopicPartitions>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListGroupsRequest {}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListGroupsResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(message, repeated, tag = "2")]
-    pub groups: ::prost::alloc::vec::Vec<ListedGroup>,
-    #[prost(message, optional, tag = "3")]
-    pub coverage: ::core::option::Option<Coverage>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListedGroup {
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    #[prost(enumeration = "GroupState", tag = "2")]
-    pub state: i32,
-    #[prost(uint32, tag = "3")]
-    pub members: u32,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DescribeGroupRequest {
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DescribeGroupResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(string, tag = "2")]
-    pub group: ::prost::alloc::string::String,
-    #[prost(enumeration = "GroupState", tag = "3")]
-    pub state: i32,
-    #[prost(uint32, tag = "4")]
-    pub epoch: u32,
-    #[prost(string, tag = "5")]
-    pub assignor: ::prost::alloc::string::String,
-    #[prost(message, repeated, tag = "6")]
-    pub members: ::prost::alloc::vec::Vec<GroupMember>,
-    #[prost(message, repeated, tag = "7")]
-    pub offsets: ::prost::alloc::vec::Vec<CommittedOffset>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct GroupMember {
-    #[prost(string, tag = "1")]
-    pub member_id: ::prost::alloc::string::String,
-    #[prost(string, optional, tag = "2")]
-    pub instance_id: ::core::option::Option<::prost::alloc::string::String>,
-    #[prost(string, optional, tag = "3")]
-    pub rack: ::core::option::Option<::prost::alloc::string::String>,
-    #[prost(string, tag = "4")]
-    pub client_id: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "5")]
-    pub member_epoch: u32,
-    #[prost(message, optional, tag = "6")]
-    pub subscription: ::core::option::Option<Subscription>,
-    /// Partitions that the member may consume.
-    #[prost(message, repeated, tag = "7")]
-    pub assigned: ::prost::alloc::vec::Vec<TopicPartitions>,
-    /// Partitions that it has yet to release.
-    #[prost(message, repeated, tag = "8")]
-    pub revoking: ::prost::alloc::vec::Vec<TopicPartitions>,
-    /// Its target assignment.
-    #[prost(message, repeated, tag = "9")]
-    pub target: ::prost::alloc::vec::Vec<TopicPartitions>,
-    /// The IP address from which it joined; empty if unknown.
-    #[prost(string, tag = "10")]
-    pub host: ::prost::alloc::string::String,
-    /// Whether it is a Kafka client that uses the classic group protocol.
-    #[prost(bool, tag = "11")]
-    pub classic: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteGroupRequest {
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteGroupResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DescribeLagRequest {
-    /// Empty means all groups, without history.
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DescribeLagResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(message, repeated, tag = "2")]
-    pub partitions: ::prost::alloc::vec::Vec<PartitionLag>,
-    /// The number of partitions not measured because of `max_lag_partitions`.
-    #[prost(uint64, tag = "3")]
-    pub left_out: u64,
-    /// Partitions are missing because a coordinator or a leader did not respond.
-    #[prost(bool, tag = "4")]
-    pub is_incomplete: bool,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct PartitionLag {
-    #[prost(string, tag = "1")]
-    pub group: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "3")]
-    pub partition: u32,
-    /// Records from the first unread one to the end.
-    #[prost(uint64, tag = "4")]
-    pub records: u64,
-    /// Age of the first unread record; 0 if there is none.
-    #[prost(double, tag = "5")]
-    pub seconds: f64,
-    /// One sample per minute for the last hour, oldest first. Recorded only if the console is enabled.
-    #[prost(message, repeated, tag = "6")]
-    pub before: ::prost::alloc::vec::Vec<LagSample>,
-}
-#[derive(Clone, Copy, PartialEq, ::prost::Message)]
-pub struct LagSample {
-    /// Milliseconds since the Unix epoch.
-    #[prost(int64, tag = "1")]
-    pub at_ms: i64,
-    #[prost(uint64, tag = "2")]
-    pub records: u64,
-    #[prost(double, tag = "3")]
-    pub seconds: f64,
-}
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum GroupState {
-    Unspecified = 0,
-    /// No members; offsets are retained.
-    Empty = 1,
-    /// Some member has yet to release or acquire partitions.
-    Reconciling = 2,
-    Stable = 3,
-}
-impl GroupState {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "GROUP_STATE_UNSPECIFIED",
-            Self::Empty => "GROUP_STATE_EMPTY",
-            Self::Reconciling => "GROUP_STATE_RECONCILING",
-            Self::Stable => "GROUP_STATE_STABLE",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "GROUP_STATE_UNSPECIFIED" => Some(Self::Unspecified),
-            "GROUP_STATE_EMPTY" => Some(Self::Empty),
-            "GROUP_STATE_RECONCILING" => Some(Self::Reconciling),
-            "GROUP_STATE_STABLE" => Some(Self::Stable),
-            _ => None,
-        }
-    }
-}
-/// Generated client implementations.
-pub mod group_service_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// Consumer groups: members share the partitions of their subscribed topics and commit their
-    /// offsets. The group's coordinator assigns the partitions (KIP-848). It is the leader of one
-    /// partition of `__consumer_offsets`; other nodes return `NOT_COORDINATOR` with its endpoint.
-    #[derive(Debug, Clone)]
-    pub struct GroupServiceClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl GroupServiceClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> GroupServiceClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> GroupServiceClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            GroupServiceClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Returns a group's coordinator.
-        pub async fn find_coordinator(
-            &mut self,
-            request: impl tonic::IntoRequest<super::FindCoordinatorRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::FindCoordinatorResponse>,
-            tonic::Status,
-        > {
-            let path = "/ottla.v1.GroupService/FindCoordinator";
-            crate::unary::call(&mut self.inner, path, request.into_request()).await
-        }
-        /// Joins or leaves a group, keeps the session alive, and reconciles the assignment.
-        pub async fn heartbeat(
-            &mut self,
-            request: impl tonic::IntoRequest<super::HeartbeatRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::HeartbeatResponse>,
-            tonic::Status,
-        > {
-            let path = "/ottla.v1.GroupService/Heartbeat";
-            crate::unary::call(&mut self.inner, path, request.into_request()).await
-        }
-        /// Commits offsets atomically: all partitions in the request, or none.
-        pub async fn commit_offsets(
-            &mut self,
-            request: impl tonic::IntoRequest<super::CommitOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CommitOffsetsResponse>,
-            tonic::Status,
-        > {
-            let path = "/ottla.v1.GroupService/CommitOffsets";
-            crate::unary::call(&mut self.inner, path, request.into_request()).await
-        }
-        /// Returns a group's committed offsets.
-        pub async fn fetch_offsets(
-            &mut self,
-            request: impl tonic::IntoRequest<super::FetchOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::FetchOffsetsResponse>,
-            tonic::Status,
-        > {
-            let path = "/ottla.v1.GroupService/FetchOffsets";
-            crate::unary::call(&mut self.inner, path, request.into_request()).await
-        }
-        /// Lists the groups that this node coordinates. Call every node for a full list.
-        pub async fn list_groups(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListGroupsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListGroupsResponse>,
-            tonic::Status,
-        > {
-            let path = "/ottla.v1.GroupService/ListGroups";
-            crate::unary::call(&mut self.inner, path, request.into_request()).await
-        }
-        pub async fn describe_group(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DescribeGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeGroupResponse>,
-            tonic::Status,
-        > {
-            let path = "/ottla.v1.GroupService/DescribeGroup";
-            crate::unary::call(&mut self.inner, path, request.into_request()).await
-        }
-        /// Returns the lag and lag history of the groups that this node coordinates. Call every node for a
-        /// full list.
-        pub async fn describe_lag(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DescribeLagRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeLagResponse>,
-            tonic::Status,
-        > {
-            let path = "/ottla.v1.GroupService/DescribeLag";
-            crate::unary::call(&mut self.inner, path, request.into_request()).await
-        }
-        /// Deletes an empty group and its offsets.
-        pub async fn delete_group(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeleteGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteGroupResponse>,
-            tonic::Status,
-        > {
-            let path = "/ottla.v1.GroupService/DeleteGroup";
-            crate::unary::call(&mut self.inner, path, request.into_request()).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod group_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with GroupServiceServer.
-    #[async_trait]
-    pub trait GroupService: std::marker::Send + std::marker::Sync + 'static {
-        /// Returns a group's coordinator.
-        async fn find_coordinator(
-            &self,
-            request: tonic::Request<super::FindCoordinatorRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::FindCoordinatorResponse>,
-            tonic::Status,
-        >;
-        /// Joins or leaves a group, keeps the session alive, and reconciles the assignment.
-        async fn heartbeat(
-            &self,
-            request: tonic::Request<super::HeartbeatRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::HeartbeatResponse>,
-            tonic::Status,
-        >;
-        /// Commits offsets atomically: all partitions in the request, or none.
-        async fn commit_offsets(
-            &self,
-            request: tonic::Request<super::CommitOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::CommitOffsetsResponse>,
-            tonic::Status,
-        >;
-        /// Returns a group's committed offsets.
-        async fn fetch_offsets(
-            &self,
-            request: tonic::Request<super::FetchOffsetsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::FetchOffsetsResponse>,
-            tonic::Status,
-        >;
-        /// Lists the groups that this node coordinates. Call every node for a full list.
-        async fn list_groups(
-            &self,
-            request: tonic::Request<super::ListGroupsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListGroupsResponse>,
-            tonic::Status,
-        >;
-        async fn describe_group(
-            &self,
-            request: tonic::Request<super::DescribeGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeGroupResponse>,
-            tonic::Status,
-        >;
-        /// Returns the lag and lag history of the groups that this node coordinates. Call every node for a
-        /// full list.
-        async fn describe_lag(
-            &self,
-            request: tonic::Request<super::DescribeLagRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeLagResponse>,
-            tonic::Status,
-        >;
-        /// Deletes an empty group and its offsets.
-        async fn delete_group(
-            &self,
-            request: tonic::Request<super::DeleteGroupRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteGroupResponse>,
-            tonic::Status,
-        >;
-    }
-    /// Consumer groups: members share the partitions of their subscribed topics and commit their
-    /// offsets. The group's coordinator assigns the partitions (KIP-848). It is the leader of one
-    /// partition of `__consumer_offsets`; other nodes return `NOT_COORDINATOR` with its endpoint.
-    #[derive(Debug)]
-    pub struct GroupServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> GroupServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for GroupServiceServer<T>
-    where
-        T: GroupService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/ottla.v1.GroupService/FindCoordinator" => {
-                    let config = crate::unary::ServerConfig {
-                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
-                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
-                    };
-                    crate::unary::serve(config, req, &self.inner, |it, req| it.find_coordinator(req))
-                }
-                "/ottla.v1.GroupService/Heartbeat" => {
-                    let config = crate::unary::ServerConfig {
-                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
-                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
-                    };
-                    crate::unary::serve(config, req, &self.inner, |it, req| it.heartbeat(req))
-                }
-                "/ottla.v1.GroupService/CommitOffsets" => {
-                    let config = crate::unary::ServerConfig {
-                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
-                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
-                    };
-                    crate::unary::serve(config, req, &self.inner, |it, req| it.commit_offsets(req))
-                }
-                "/ottla.v1.GroupService/FetchOffsets" => {
-                    let config = crate::unary::ServerConfig {
-                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
-                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
-                    };
-                    crate::unary::serve(config, req, &self.inner, |it, req| it.fetch_offsets(req))
-                }
-                "/ottla.v1.GroupService/ListGroups" => {
-                    let config = crate::unary::ServerConfig {
-                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
-                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
-                    };
-                    crate::unary::serve(config, req, &self.inner, |it, req| it.list_groups(req))
-                }
-                "/ottla.v1.GroupService/DescribeGroup" => {
-                    let config = crate::unary::ServerConfig {
-                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
-                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
-                    };
-                    crate::unary::serve(config, req, &self.inner, |it, req| it.describe_group(req))
-                }
-                "/ottla.v1.GroupService/DescribeLag" => {
-                    let config = crate::unary::ServerConfig {
-                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
-                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
-                    };
-                    crate::unary::serve(config, req, &self.inner, |it, req| it.describe_lag(req))
-                }
-                "/ottla.v1.GroupService/DeleteGroup" => {
-                    let config = crate::unary::ServerConfig {
-                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
-                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
-                    };
-                    crate::unary::serve(config, req, &self.inner, |it, req| it.delete_group(req))
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for GroupServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "ottla.v1.GroupService";
-    impl<T> tonic::server::NamedService for GroupServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProduceRequest {
     #[prost(string, tag = "1")]
@@ -8208,6 +8363,9 @@ pub struct PartitionLog {
     /// Set for topics with `remote.storage.enable`.
     #[prost(message, optional, tag = "7")]
     pub tiering: ::core::option::Option<PartitionTiering>,
+    /// Why writes with acks=all fail. Empty if nothing is known to prevent them.
+    #[prost(string, tag = "8")]
+    pub write_obstacle: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionTiering {
@@ -8280,6 +8438,9 @@ pub struct ImportBatchesRequest {
 pub struct ImportBatchesResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
+    /// The end of the log, from feature level 7 on. A request without offsets only returns this.
+    #[prost(uint64, tag = "2")]
+    pub end_offset: u64,
 }
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]

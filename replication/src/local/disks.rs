@@ -210,8 +210,12 @@ impl Context {
     }
 
     /// Whether any disk rejects writes.
-    pub(crate) fn has_full_disk(&self) -> bool {
-        self.disks.0.iter().any(|disk| disk.read().room.refuses_writes())
+    pub(crate) fn has_nearly_full_disk(&self) -> bool {
+        self.disks
+            .0
+            .iter()
+            .map(|disk| *disk.read())
+            .any(|disk| disk.room.refuses_writes() || disk.pauses_moves())
     }
 
     /// The open logs.

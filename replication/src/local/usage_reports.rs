@@ -26,11 +26,12 @@ pub(crate) async fn run(context: Arc<Context>) {
             context.images.subscribe().wait_for(|it| !it.brokers.is_empty()).await.is_err();
         let (mut rates, mut last) = (BTreeMap::new(), Instant::now());
         loop {
-            let report = measure(
+            let mut report = measure(
                 &context,
                 &mut rates,
                 std::mem::replace(&mut last, Instant::now()).elapsed(),
             );
+            refresh_space(&context, &mut report).await;
             let interval = (INTERVAL_PER_REPLICA * report.replicas.len() as u32)
                 .clamp(MIN_INTERVAL, MAX_INTERVAL);
             let is_partial = report.is_partial;
@@ -46,7 +47,22 @@ pub(crate) async fn run(context: Arc<Context>) {
     context.stop.run_until_cancelled(work).await;
 }
 
-/// Also updates the headroom of each disk, so that the node and the planner use the same limit.
+/// Reads the free space after the sizes. With an older value, the planner would promise the space of a
+/// finished copy again.
+async fn refresh_space(context: &Context, report: &mut UsageReport) {
+    for (index, status) in context.data_dirs.statuses().into_iter().enumerate() {
+        let Some(usage) = report.disks.get_mut(&index) else { continue };
+        let shared = context.shared.clone();
+        if let Ok(Ok(Some(space))) =
+            ottla_host::blocking(move || shared.vfs().space(&status.path)).await
+        {
+            usage.free_bytes = space.free;
+        }
+        // The node and the planner use the same limit.
+        context.disks.0[index].write().headroom = usage.headroom();
+    }
+}
+
 fn measure(
     context: &Context,
     rates: &mut BTreeMap<PartitionId, f64>,
@@ -79,9 +95,6 @@ fn measure(
         rates.insert(partition.id, rate);
         report.replicas.insert(partition.id, ReplicaUsage { disk, bytes, traffic: rate as u64 });
         report.disks.entry(disk).and_modify(|it| it.log_bytes += bytes);
-    }
-    for (index, usage) in &report.disks {
-        context.disks.0[*index].write().headroom = usage.headroom();
     }
     report
 }

@@ -4,6 +4,8 @@
 //! The year consists of episodes: `operations` from the manual, and `incidents`. Each ends with a
 //! `checkpoint`, which compares the nodes' disks with the `model`. The seed decides what `rand` returns.
 
+mod autopilot;
+mod backups;
 mod checkpoint;
 mod disk;
 mod incidents;
@@ -62,14 +64,14 @@ pub(super) fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Res
         let workload = Workload::create(&client).boxed_local().await?;
         shared.begun.store(true, Relaxed);
         Year { machines, workload, admin: client.admin(), day: 0 }
-            .run(options.windows)
+            .run(seed, options.windows)
             .boxed_local()
             .await
     })
 }
 
 impl Year {
-    async fn run(mut self, count: usize) -> anyhow::Result<String> {
+    async fn run(mut self, seed: u64, count: usize) -> anyhow::Result<String> {
         let mut episodes = episodes![
             drain_dead_node,
             resize,
@@ -85,9 +87,14 @@ impl Year {
             destroy_marker,
             half_connect,
             suspend_all,
-            restore_without_leader
+            restore_without_leader,
+            heal_on_small_disks,
+            restore_backup
         ];
-        episodes.shuffle(&mut rand::rng());
+        // Consecutive seeds start with each episode in turn.
+        let first = seed as usize % episodes.len();
+        episodes.swap(0, first);
+        episodes[1..].shuffle(&mut rand::rng());
         self.rounds(3).await?;
         self.checkpoint().await?;
         let baseline = self.footprint().await?;
@@ -130,6 +137,13 @@ impl Year {
             Ok(self.admin.describe_topic(topic).await?.topic.partitions.swap_remove(0))
         })
         .await
+    }
+
+    async fn purge(&self, topic: &str) -> anyhow::Result<()> {
+        Ok(self
+            .admin
+            .purge_topic(v1::PurgeTopicRequest { name: topic.to_owned(), ..Default::default() })
+            .await?)
     }
 
     async fn until_healthy(&self) -> anyhow::Result<()> {

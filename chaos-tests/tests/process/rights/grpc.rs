@@ -333,6 +333,23 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
         ),
         ("ottla.v1.BucketService/RestoreCluster", nothing(), cluster(O::Alter)),
         (
+            "ottla.v1.TopicService/BeginRestore",
+            body(v1::BeginRestoreRequest {
+                topics: vec![v1::begin_restore_request::Topic {
+                    name: name(),
+                    ..Default::default()
+                }],
+                ..Default::default()
+            }),
+            Needs::ClusterAndTopic(O::Describe, O::Create),
+        ),
+        (
+            "ottla.v1.TopicService/RestoreOffsets",
+            body(v1::RestoreOffsetsRequest { group: name(), ..Default::default() }),
+            group(O::Read),
+        ),
+        ("ottla.v1.TopicService/FinishRestore", nothing(), cluster(O::Describe)),
+        (
             "ottla.v1.LogService/ImportBatches",
             body(v1::ImportBatchesRequest { topic: name(), ..Default::default() }),
             Needs::ClusterAndTopic(O::Alter, O::Write),

@@ -1,6 +1,6 @@
 //! The health conditions that a node finds without asking any other.
 
-use super::{addresses, redundancy};
+use super::{addresses, redundancy, restores};
 use crate::Broker;
 use ottla_commitlog::data_dir::DirectoryState;
 use ottla_metadata::records::LossKind;
@@ -15,6 +15,8 @@ impl Broker {
         let image = self.metadata.image();
         let mut all = Vec::from_iter(self.membership_condition());
         all.extend(self.replicas.disks().iter().flat_map(of_disk));
+        all.extend(self.monitors.conditions());
+        all.extend((self.settings.expiring_certificates)());
         let mut add = |condition: Condition, messages: Vec<String>| {
             all.extend(messages.into_iter().map(|message| condition.with(message)));
         };
@@ -70,6 +72,7 @@ impl Broker {
             let listeners = image.brokers.iter().map(|(id, node)| (*id, node.all_listeners()));
             add(ADDRESS_CONFLICT, addresses::problems(listeners));
             all.extend(self.metadata.move_conditions());
+            all.extend(restores::conditions(&image));
         }
         all.iter_mut().for_each(|condition| condition.node_id = Some(self.node_id.0));
         all

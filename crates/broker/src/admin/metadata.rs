@@ -133,5 +133,8 @@ async fn snapshot(
 }
 
 pub(super) fn describe(image: &Image, topic: &Topic) -> v1::TopicMetadata {
-    topic_metadata(topic, image.partitions_of(topic.id).map(|(id, one)| (id.index, &**one)))
+    v1::TopicMetadata {
+        restore: image.restore_of(topic.id).map(Into::into),
+        ..topic_metadata(topic, image.partitions_of(topic.id).map(|(id, one)| (id.index, &**one)))
+    }
 }

@@ -7,11 +7,14 @@ mod cluster;
 mod conditions;
 mod configs;
 pub(crate) mod deleted;
+mod forecast;
 mod health;
 mod metadata;
+pub(crate) mod monitors;
 mod reassignments;
 mod redundancy;
 mod resources;
+mod restores;
 mod settings;
 mod topics;
 

@@ -23,6 +23,7 @@ pub struct NodeSettings {
     pub open_ports: Vec<String>,
     /// Current problems with certificates and listeners.
     pub warnings: FromImage<Vec<String>>,
+    pub expiring_certificates: Box<dyn Fn() -> Vec<v1::HealthCondition> + Send + Sync>,
     pub auto_create_topics: bool,
     /// The default partition count, which the metadata can override.
     pub num_partitions: FromImage<u32>,

@@ -65,6 +65,7 @@ impl Operation for v1::ListTopicsRequest {
                 name: topic.name.clone(),
                 topic_id: topic.id.to_wire().into(),
                 partitions: topic.partitions,
+                restore: image.restore_of(topic.id).map(Into::into),
                 replication_factor: image
                     .partitions_of(topic.id)
                     .map(|(_, it)| it.replication_factor().min(it.target().len()) as u32)

@@ -47,6 +47,13 @@ async fn run(
     let registered =
         images.wait_for(|image| voters.iter().all(|id| image.brokers.contains_key(id)));
     let _ = timeout(REGISTRATION_WAIT, registered).await;
+    // An earlier attempt was interrupted before its last step.
+    if !request.validate_only
+        && tier.owns_bucket().await?
+        && let topics @ 1.. = open_topics(call).await?
+    {
+        return Ok(v1::RestoreClusterResponse { topics, ..Default::default() });
+    }
     let mut restore = Restore::open(tier, request.as_of_ms).await?;
     if !request.validate_only && !request.force {
         restore.check_abandoned()?;
@@ -60,9 +67,9 @@ async fn run(
         .extend(pushed.map(|it| format!("the push settings of queue {}", it.name)));
     (response.groups, response.queues) = (groups.len() as u32, queues.len() as u32);
     if request.validate_only {
-        return Ok(response);
+        return restore.create_topics(&request, deadline).await.map(|()| response);
     }
-    restore.apply_metadata(deadline).await?;
+    restore.apply_metadata(&request, deadline).await?;
 
     let _ =
         timeout(DOWNLOAD_WAIT, images.wait_for(|image| image.remote.restoring.is_empty())).await;
@@ -70,8 +77,9 @@ async fn run(
     if response.pending_partitions > 0 && !request.skip_pending {
         return Ok(response);
     }
-    let groups =
-        groups.into_iter().map(|(name, it)| (format!("group {name}"), group(call, it).boxed()));
+    let groups = groups
+        .into_iter()
+        .map(|(name, it)| (format!("group {name}"), broker.restore_group(it, deadline).boxed()));
     let queues = queues
         .into_iter()
         .map(|(name, it)| (format!("queue {name}"), queue(call, QueueExport(it.requests)).boxed()));
@@ -86,6 +94,7 @@ async fn run(
     }
     let image = broker.metadata.current_image(deadline).await?;
     restore.take_over(positions.into_slots(&image, broker.now_ms())).await?;
+    open_topics(call).await?;
     Ok(response)
 }
 
@@ -94,28 +103,44 @@ fn is_transient(error: &ApiError) -> bool {
     error.is_retriable() || error.is_indefinite()
 }
 
-async fn group(
-    Call { broker, deadline, .. }: Call<'_>,
-    stored: MirroredOffsets,
-) -> Result<(), ApiError> {
-    for offsets in stored.offsets.chunks(OFFSETS_PER_COMMIT) {
-        loop {
-            let request = MirroredOffsets {
-                group: stored.group.clone(),
-                offsets: offsets.to_vec(),
-                term: broker.metadata.quorum().term,
-                is_restore: true,
-                ..Default::default()
-            };
-            match broker.commit(request).await {
-                Err(error) if is_transient(&error) && Instant::now() < deadline => {
-                    sleep(RETRY_BACKOFF).await
+/// Returns how many topics were still closed.
+async fn open_topics(Call { broker, deadline, .. }: Call<'_>) -> Result<u32, ApiError> {
+    let image = broker.metadata.current_image(deadline).await?;
+    let closed = Vec::from_iter(
+        image.restores().filter(|(_, it)| it.id == Restore::ID).map(|(topic, _)| topic.id),
+    );
+    let count = closed.len() as u32;
+    if count > 0 {
+        broker.finish_restore(closed, deadline).await?;
+    }
+    Ok(count)
+}
+
+impl crate::Broker {
+    pub(crate) async fn restore_group(
+        &self,
+        stored: MirroredOffsets,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        for offsets in stored.offsets.chunks(OFFSETS_PER_COMMIT) {
+            loop {
+                let request = MirroredOffsets {
+                    group: stored.group.clone(),
+                    offsets: offsets.to_vec(),
+                    term: self.metadata.quorum().term,
+                    is_restore: true,
+                    ..Default::default()
+                };
+                match self.commit(request).await {
+                    Err(error) if is_transient(&error) && Instant::now() < deadline => {
+                        sleep(RETRY_BACKOFF).await
+                    }
+                    result => break result?,
                 }
-                result => break result?,
             }
         }
+        Ok(())
     }
-    Ok(())
 }
 
 async fn queue(call: Call<'_>, export: QueueExport) -> Result<(), ApiError> {

@@ -4,7 +4,7 @@
 use crate::Broker;
 use crate::operation::{Call, Operation};
 use futures::FutureExt as _;
-use ottla_metadata::controller::{RemoteCommand, RestoredTopic, check_topic_name};
+use ottla_metadata::controller::{RestoredTopic, check_topic_name};
 use ottla_metadata::image::Topic;
 use ottla_metadata::records::{FeatureLevel, Tiering};
 use ottla_proto::v1::{self, ErrorReason as R};
@@ -94,19 +94,7 @@ async fn run(
         let [source, target] = [old.id, new.id].map(|topic| PartitionId { topic, index });
         let (log, problem) = point.usable_log(source).await?;
         response.not_restored.extend(problem);
-        let end = broker
-            .partitions
-            .position(&broker.metadata.image(), target, 0, deadline)
-            .await
-            // The leader may not know the new topic yet.
-            .map_err(|it| {
-                if it.reason == R::UnknownTopic {
-                    ApiError::new(R::LeaderNotAvailable, it.message)
-                } else {
-                    it
-                }
-            })?
-            .high_watermark;
+        let end = copied_end(broker, &new.name, target, deadline).await?;
         if end > log.end {
             return Err(exists(&new.name));
         }
@@ -143,7 +131,35 @@ async fn run(
             }
         }
     }
+    if !request.validate_only && broker.metadata.image().restore_of(new.id).is_some() {
+        broker.finish_restore(vec![new.id], deadline).await?;
+    }
     Ok(response)
+}
+
+async fn copied_end(
+    broker: &Broker,
+    topic: &str,
+    id: PartitionId,
+    deadline: Instant,
+) -> Result<u64, ApiError> {
+    let image = broker.metadata.current_image(deadline).await?;
+    if image.restore_of(id.topic).is_some() {
+        let request = v1::ImportBatchesRequest {
+            topic: topic.to_owned(),
+            topic_id: id.topic.to_wire().into(),
+            partition: id.index,
+            ..Default::default()
+        };
+        return broker.import_batches(request, deadline).await;
+    }
+    match broker.partitions.position(&image, id, 0, deadline).await {
+        // The leader may not know the new topic yet.
+        Err(it) if it.reason == R::UnknownTopic => {
+            Err(ApiError::new(R::LeaderNotAvailable, it.message))
+        }
+        position => Ok(position?.high_watermark),
+    }
 }
 
 /// Returns the new topic, which an earlier call may have created.
@@ -189,12 +205,12 @@ async fn create(
         topic: topic.clone(),
         replication_factor: replicas.unwrap_or(1),
         partitions: vec![(LeaderEpoch(0), None); old.partitions as usize],
+        restore: Some(point.restore_of(old, id.to_string())),
+        replicas: Vec::new(),
     };
-    if !request.validate_only {
-        broker
-            .metadata
-            .administer(RemoteCommand::RestoreTopic(Box::new(restored)), deadline)
-            .await?;
-    }
+    broker
+        .bucket(R::InvalidRequest)?
+        .begin_restore(vec![restored], request.validate_only, deadline)
+        .await?;
     Ok(topic)
 }

@@ -157,6 +157,7 @@ fn resolve(call: Call<'_>, image: &Image, commit: &v1::OffsetCommit) -> Result<C
     }
     let unknown = || GroupError::UnknownPartition { topic: commit.topic.clone(), partition: index };
     let topic = topic.filter(|topic| index < topic.partitions).ok_or_else(unknown)?.id;
+    super::offsets::check_restored(image, &image.topics[&topic].name)?;
     let (got, limit) = (commit.metadata.len(), MAX_OFFSET_METADATA_BYTES);
     if got > limit {
         return Err(GroupError::MetadataTooLarge { got, limit, with: "an offset" }.into());

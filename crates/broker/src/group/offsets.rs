@@ -7,6 +7,7 @@ use crate::operation::{Call, Operation};
 use bytes::Bytes;
 use ottla_access::Operation::Read;
 use ottla_coordinator::group::consumer::{Group, GroupError};
+use ottla_metadata::image::Image;
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, PartitionId};
 use std::collections::BTreeSet;
@@ -22,17 +23,48 @@ const FORWARD_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Returns the offsets of the topics that the caller may describe.
-pub struct FetchOffsets(pub v1::FetchOffsetsRequest, pub Routing);
+pub struct FetchOffsets {
+    pub request: v1::FetchOffsetsRequest,
+    pub routing: Routing,
+    /// For clients that may ignore `unstable`: the call fails while one of these is being restored.
+    pub topics: Vec<String>,
+}
+
+impl From<v1::FetchOffsetsRequest> for FetchOffsets {
+    fn from(request: v1::FetchOffsetsRequest) -> Self {
+        Self { request, routing: Routing::Local, topics: Vec::new() }
+    }
+}
+
+/// Fails with an error that clients expect from a coordinator.
+pub(super) fn check_restored(image: &Image, topic: &str) -> Result<(), ApiError> {
+    image.check_restored(topic).map_err(|it| ApiError::new(R::CoordinatorNotAvailable, it.message))
+}
 
 impl Operation for FetchOffsets {
     type Response = v1::FetchOffsetsResponse;
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
-        let mut response = match self.1 {
-            Routing::Local => fetch_here(call, &self.0).await?,
-            Routing::Forward => fetch_anywhere(call, &self.0).await?,
-        };
+        let (Self { request, routing, topics }, metadata) = (self, &call.broker.metadata);
         let is_visible = |topic: &str| call.context.can_see_topic(topic);
+        // The image precedes the offsets, which are complete if it shows no restore.
+        let (mut ids, mut image) =
+            (messages::partition_ids(&request.partitions)?, metadata.image());
+        if topics.iter().any(|it| !image.topic_ids.contains_key(it))
+            || ids.iter().any(|it| !image.topics.contains_key(&it.topic))
+        {
+            // Without a controller, a deleted topic must not block the others.
+            image = metadata.current_image(Instant::now() + FORWARD_TIMEOUT).await.unwrap_or(image);
+        }
+        topics.iter().filter(|it| is_visible(it)).try_for_each(|it| check_restored(&image, it))?;
+        let mut response = match routing {
+            Routing::Local => fetch_here(call, &request).await?,
+            Routing::Forward => fetch_anywhere(call, &request).await?,
+        };
+        ids.retain(|it| {
+            image.restore_of(it.topic).is_some() && image.topics.contains_key(&it.topic)
+        });
+        response.unstable.extend(messages::partitions(&image, &ids));
         response.offsets.retain(|one| is_visible(&one.topic));
         response.appeared.retain(|one| is_visible(&one.topic));
         response.unstable.retain(|one| is_visible(&one.topic));

@@ -3,7 +3,8 @@
 use super::{Isolation, OffsetPosition};
 use crate::operation::{Call, Operation};
 use futures::stream::{self, StreamExt as _};
-use ottla_proto::{ApiError, v1};
+use ottla_metadata::image::Image;
+use ottla_proto::{ApiError, NodeId, PartitionId, v1};
 use std::collections::HashSet;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -31,6 +32,7 @@ impl Operation for v1::DescribeLogsRequest {
                 high_watermark: led.end,
                 log_bytes: led.log_bytes,
                 records_since: None,
+                write_obstacle: write_obstacle(&image, broker.node_id, led.id).to_owned(),
                 tiering: broker.tier.as_ref().and_then(|tier| tier.describe(&image, led.id)),
             })
         });
@@ -50,5 +52,19 @@ impl Operation for v1::DescribeLogsRequest {
         let logs = stream::iter(visible.collect::<Vec<_>>()).map(count_recent);
         let partitions = logs.buffered(CONCURRENT_LOOKUPS).collect().await;
         Ok(v1::DescribeLogsResponse { header: broker.header(), partitions })
+    }
+}
+
+fn write_obstacle(image: &Image, leader: NodeId, id: PartitionId) -> &'static str {
+    if image.restore_of(id.topic).is_some() || image.remote.is_restoring(id.topic) {
+        "being restored"
+    } else if image.mirrors.following(id.topic).is_some() {
+        "read-only mirror"
+    } else if image.lacks_space(leader, id) {
+        "disk full"
+    } else if image.partitions.get(&id).map(|it| it.isr.len()) < image.effective_min_isr(id) {
+        "too few in-sync replicas"
+    } else {
+        ""
     }
 }

@@ -143,7 +143,11 @@ impl Operation for FetchMany<'_> {
                     Err(error) => call.broker.metrics.failed(RequestKind::Fetch, error),
                 }
                 // If a limit cut the read short, waiting would only read the same records again.
-                is_complete |= !result.as_ref().is_ok_and(|it| it.is_at_end() || it.is_downloading);
+                is_complete |= match &result {
+                    Ok(fetched) => !fetched.is_at_end() && !fetched.is_downloading,
+                    // Clients retry without a backoff, and a restore can take hours.
+                    Err(error) => !error.metadata.contains_key("restoring"),
+                };
                 results.insert(slot, result);
             }
             if is_complete
@@ -215,6 +219,7 @@ async fn read_partition(
 ) -> Result<FetchedPartition, ApiError> {
     let (Call { broker, context, .. }, requested) = (call, &partition.params);
     context.authorize(&Permission::topic(Read, &requested.topic))?;
+    broker.metadata.image().check_restored(&requested.topic)?;
     if let Some((follower, status)) = rack.and_then(|rack| redirects.select(call, rack, partition))
     {
         let skipped = FetchedPartition::skipped(status, requested.offset);

@@ -41,8 +41,8 @@ impl Operation for EndOfEpoch {
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let Self { topic, partition, epoch, leader_epoch } = self;
-        let (end, current) =
-            call.broker.replicas.end_of_epoch(&topic, partition, epoch, call.deadline).await?;
+        let found = call.broker.replicas.end_of_epoch(&topic, partition, epoch, call.deadline);
+        let (end, current) = call.broker.partitions.in_topic(&topic, None, found).await?;
         check_epoch(leader_epoch, current)?;
         Ok((epoch <= current).then_some((end.epoch, end.end_offset)))
     }

@@ -139,22 +139,23 @@ impl Partitions {
         self.in_topic(topic, params.topic_id, fetch).await
     }
 
-    /// Runs a read that finds its topic by name, and fails it if that topic has another ID.
+    /// Runs a read that finds its topic by name, and fails it if that topic has another ID or is being restored.
     pub(crate) async fn in_topic<T>(
         &self,
         topic: &str,
         expected: Option<TopicId>,
         read: impl Future<Output = Result<T, ApiError>>,
     ) -> Result<T, ApiError> {
-        self.check_topic_id(topic, expected)?;
+        self.check_topic(topic, expected)?;
         let result = read.await;
         // Ids are never reused, so one that matches before and after also matched in between. An
         // error, too, may concern a newer topic.
-        self.check_topic_id(topic, expected)?;
+        self.check_topic(topic, expected)?;
         result
     }
 
-    fn check_topic_id(&self, topic: &str, expected: Option<TopicId>) -> Result<(), ApiError> {
+    fn check_topic(&self, topic: &str, expected: Option<TopicId>) -> Result<(), ApiError> {
+        self.metadata.image().check_restored(topic)?;
         let Some(expected) = expected else { return Ok(()) };
         // The partition lookup reports an unknown topic.
         match self.replicas.images().borrow().topic_by_name(topic) {

@@ -199,6 +199,8 @@ fn span(broker: &Broker, trace_parent: &str, topic: &str, partition: u32, record
 /// A producer's next transaction must not merge with one that lacks its marker.
 fn check_markers_written(broker: &Broker, topic: &str, index: u32) -> Result<(), ApiError> {
     let image = broker.metadata.image();
+    // Before the partition joins the transaction, whose marker would take an offset.
+    image.check_restored(topic)?;
     let Some(&topic) = image.topic_ids.get(topic) else { return Ok(()) };
     let id = ottla_proto::PartitionId { topic, index };
     if image.awaits_markers(id) || !broker.replicas.interrupted_transactions(id).is_empty() {

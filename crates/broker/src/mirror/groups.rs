@@ -98,10 +98,18 @@ pub(super) async fn commit(
         return Ok(());
     }
     if is_restore {
-        return Ok(broker
-            .groups
-            .commit(&group, CommittedBy::Consumer(Committer::Anybody), commits)
-            .await?);
+        // Members have no position yet in a topic that is closed.
+        let is_closed = commits.iter().all(|it| image.restore_of(it.partition.topic).is_some());
+        let committer = if is_closed { Committer::Producer } else { Committer::Anybody };
+        return Ok(broker.groups.commit(&group, CommittedBy::Consumer(committer), commits).await?);
+    }
+    if !deleted.is_empty() {
+        tracing::info!(
+            group,
+            is_queue = is_share_group,
+            partitions = deleted.len(),
+            "deleting offsets that the mirror's source does not have"
+        );
     }
     if !is_share_group {
         return Ok(broker.groups.mirror(&group, commits, deleted).await?);

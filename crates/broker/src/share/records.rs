@@ -110,10 +110,11 @@ impl JobRecords {
 
     fn warn_rate_limited(&self, partition: PartitionId, error: &ApiError) {
         // Expected when a leader changes or a topic is deleted.
-        let is_routine = matches!(
-            error.reason,
-            R::NotLeader | R::LeadershipLost | R::ShuttingDown | R::UnknownTopic
-        );
+        let is_routine = error.metadata.contains_key("restoring")
+            || matches!(
+                error.reason,
+                R::NotLeader | R::LeadershipLost | R::ShuttingDown | R::UnknownTopic
+            );
         let mut last = self.last_warning.lock();
         if !is_routine && last.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
             *last = Some(Instant::now());
@@ -134,6 +135,11 @@ impl JobRecords {
         bindings: Option<Arc<Bindings>>,
         hurry: CancellationToken,
     ) -> Result<Read, ApiError> {
+        let mut images = self.partitions.metadata.images();
+        if images.borrow().restore_of(id.topic).is_some() && !matches!(from, ReadFrom::Count(_)) {
+            let restored = images.wait_for(|image| image.restore_of(id.topic).is_none());
+            let _ = timeout(POLL_TIMEOUT, hurry.run_until_cancelled(restored)).await;
+        }
         let empty_at = |at| Read { from: at, next: at, log_start: at, ..Read::default() };
         let (offset, end) = match from {
             ReadFrom::At(offset) | ReadFrom::Count(offset) => (offset, Offset::MAX),
@@ -146,7 +152,6 @@ impl JobRecords {
         let is_count = matches!(from, ReadFrom::Count(_));
         let wait = if is_count { Duration::ZERO } else { POLL_TIMEOUT };
         // A mirrored topic has no jobs: the source's workers do them.
-        let mut images = self.partitions.metadata.images();
         if images.borrow().mirrors.following(id.topic).is_some() {
             let promoted = images.wait_for(|image| image.mirrors.following(id.topic).is_none());
             let _ = timeout(wait, hurry.run_until_cancelled(promoted)).await;

@@ -10,7 +10,6 @@
 use super::admin::send;
 use super::dead_letter::{header_text, rejects_record};
 use super::partition_of;
-use crate::Routing;
 use crate::auth::Permission;
 use crate::group::{CommitOffsets, CommittedBy, Committer, FetchOffsets, offsets_partition};
 use crate::log::{Fetch, FetchParams, Format, ProduceAnywhere, Selection};
@@ -60,7 +59,7 @@ impl Operation for v1::RedriveDeadLettersRequest {
         let busy = |_| ApiError::new(R::Overloaded, "another redrive is in progress");
         let _guard = timeout_at(deadline, lock.lock()).await.map_err(busy)?;
         let request = v1::FetchOffsetsRequest { group: group.clone(), ..Default::default() };
-        let committed = call.run(FetchOffsets(request, Routing::Local)).await?.offsets;
+        let committed = call.run(FetchOffsets::from(request)).await?.offsets;
 
         let stop_at = Instant::now() + TIME_SLICE.min((deadline - Instant::now()) / 2);
         let cursor = self.cursor.unwrap_or_default();

@@ -78,6 +78,8 @@ impl Operation for AddPartitions {
         let (catalog, mut ids) = (call.broker.catalog(), BTreeSet::new());
         let mut resolve = |(topic, index): &(String, u32)| {
             call.context.authorize(&Permission::topic(Write, topic))?;
+            // The transaction's marker would take the offset of a restored record.
+            catalog.0.check_restored(topic)?;
             let message = || format!("partition {topic}-{index} does not exist");
             let unknown = || ApiError::new(ErrorReason::UnknownPartition, message());
             Ok(ids.insert(catalog.partition_id(topic, *index).ok_or_else(unknown)?))

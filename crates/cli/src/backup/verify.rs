@@ -1,11 +1,9 @@
 //! `ottla backup verify`: checks every byte of a backup, without a cluster.
 
-use super::check::check;
-use super::manifest::Manifest;
-use super::{summary, topics_json};
+use super::{Terminal, summary, topics_json};
+use ottla_backup::{Damage, Manifest, verify};
 use ottla_cli::failure;
 use ottla_cli::output::{self, Format};
-use ottla_cli::progress::{Progress, Unit};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -43,9 +41,7 @@ pub(super) fn run(args: &Verify) -> anyhow::Result<ExitCode> {
             return Ok(ExitCode::from(CANNOT_TELL));
         }
     };
-    let progress = Progress::new(Unit::Bytes, Some(manifest.bytes()), true);
-    let damages = check(&args.dir, [], &manifest.topics, &progress).damages;
-    drop(progress);
+    let damages = verify(&args.dir, &manifest.topics, &Terminal::default());
     match args.format {
         Format::Text => {
             for damage in &damages {
@@ -65,7 +61,7 @@ pub(super) fn run(args: &Verify) -> anyhow::Result<ExitCode> {
             output::line(&format!("{what} of cluster {whose} at {when}: {found}"))?;
         }
         Format::Json => {
-            let damage = |damage: &super::error::Damage| json!({ "path": damage.path, "position": damage.position, "reason": damage.reason });
+            let damage = |damage: &Damage| json!({ "path": damage.path, "position": damage.position, "reason": damage.reason });
             output::json(&json!({
                 "clean": damages.is_empty(),
                 "created_at": manifest.created_at,

@@ -19,6 +19,8 @@ use uuid::Uuid;
 /// and reads it back, and commits an offset at every group coordinator. It then deletes the topic and
 /// the groups, and those that a killed check left over an hour ago.
 ///
+/// It also connects to each node's Kafka port, on the listener that it uses.
+///
 /// With access control, the user needs Describe on the cluster, and all operations on topics
 /// and groups with that prefix.
 #[derive(clap::Args)]
@@ -27,6 +29,11 @@ Examples:
   ottla cluster check
   ottla cluster check --timeout 10s --format json")]
 pub(crate) struct Check {
+    /// Fail also if no Kafka port at all is reachable. By default that is only a warning, because
+    /// this machine may not be meant to reach them.
+    #[arg(long)]
+    require_kafka: bool,
+
     #[command(flatten)]
     connection: Connection,
 }
@@ -35,6 +42,7 @@ pub(crate) struct Check {
 const COORDINATORS: u32 = 16;
 
 const ABANDONED_SECONDS: u64 = 3_600;
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Cluster defaults that would outlast the check, with their feature levels.
 const DISABLED: [(&str, u32); 2] = [("remote.storage.enable", 5), ("deletion.protection", 6)];
@@ -69,7 +77,7 @@ impl Step {
     }
 }
 
-pub(super) async fn run(Check { connection }: &Check) -> anyhow::Result<ExitCode> {
+pub(super) async fn run(Check { connection, require_kafka }: &Check) -> anyhow::Result<ExitCode> {
     let client = connection.client().await?;
     let info = client.admin().cluster_info().await?;
     let now = UNIX_EPOCH.elapsed()?.as_secs();
@@ -98,12 +106,39 @@ pub(super) async fn run(Check { connection }: &Check) -> anyhow::Result<ExitCode
             .await,
         );
     }
+    let ports = connect_to_kafka(&info).await;
+    if !require_kafka && !ports.is_empty() && ports.iter().all(|it| it.error.is_some()) {
+        ottla_cli::failure::warn("no Kafka port is reachable from this machine", connection.format);
+    } else {
+        steps.extend(ports);
+    }
     let has_passed = steps.iter().all(|step| step.error.is_none());
     let text = || table(&["STEP", "NODE", "TIME", "RESULT"], steps.iter().map(Step::row));
     let json =
         || json!({ "passed": has_passed, "steps": Vec::from_iter(steps.iter().map(Step::json)) });
     connection.format.print(text, json)?;
     Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+async fn connect_to_kafka(info: &v1::GetClusterInfoResponse) -> Vec<Step> {
+    let steps = info.nodes.iter().filter(|it| !it.fenced).filter_map(|node| {
+        let v1::Endpoint { host, port } =
+            node.listeners.iter().find(|it| it.grpc == node.endpoint)?.kafka.as_ref()?;
+        // In a container, such an address is meant for the container's host.
+        let is_loopback = |host: &str| {
+            host == "localhost" || host.parse().is_ok_and(|it: std::net::IpAddr| it.is_loopback())
+        };
+        (!is_loopback(host) || is_loopback(&node.endpoint.as_ref()?.host)).then(|| {
+            Step::run("connect to Kafka", Some(node.node_id), async move {
+                let connect = tokio::net::TcpStream::connect((&**host, u16::try_from(*port)?));
+                let connected = tokio::time::timeout(CONNECT_TIMEOUT, connect)
+                    .await
+                    .unwrap_or_else(|it| Err(it.into()));
+                connected.map(drop).with_context(|| format!("{host}:{port}"))
+            })
+        })
+    });
+    join_all(steps).await
 }
 
 fn active_nodes(info: &v1::GetClusterInfoResponse) -> Vec<u64> {

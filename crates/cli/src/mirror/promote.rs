@@ -9,7 +9,7 @@ use ottla_cli::flags::span;
 use ottla_cli::output::{Format, count, printable};
 use ottla_client::{Admin, Client, ClientError, Credentials, HostPort, v1};
 use ottla_profiles::ProfileFile;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -107,6 +107,11 @@ pub(super) async fn reverse(args: &Reverse) -> anyhow::Result<()> {
     let is_failback = mirror.state() == v1::MirrorState::Promoted;
     let unmatched =
         if is_failback { groups_only_in_other(&admin, &other).await? } else { Vec::new() };
+    // Before anything changes, because a repeated command no longer finds them.
+    unmatched.iter().for_each(|it| warn(it, connection.format));
+    if is_failback {
+        check_partition_counts(&mirror, &admin, &other).await?;
+    }
     let attempt = || Box::pin(admin.reverse_mirror(name, &other, back.clone()));
     let result = until_caught_up(args.wait, connection.format, attempt).await;
     if result.is_err()
@@ -120,8 +125,11 @@ pub(super) async fn reverse(args: &Reverse) -> anyhow::Result<()> {
         warn(&advice, connection.format);
     }
     let mut promoted = result?;
-    promoted.warnings.extend(unmatched);
     let compared = until_compared(args, &other).await;
+    if compared.is_err() {
+        promoted.warnings.iter().for_each(|it| warn(it, connection.format));
+    }
+    promoted.warnings.extend(unmatched);
     promoted.warnings.extend(
         compared.context(
             "the topics are writable here, but the other cluster does not copy them all",
@@ -135,6 +143,34 @@ pub(super) async fn reverse(args: &Reverse) -> anyhow::Result<()> {
         )
     };
     Ok(connection.format.print(text, || json::promotion(&promoted))?)
+}
+
+/// A partition that only the other cluster has could never be compared.
+async fn check_partition_counts(
+    mirror: &v1::Mirror,
+    here: &Admin,
+    other: &Admin,
+) -> anyhow::Result<()> {
+    let counts = BTreeMap::from_iter(
+        here.list_topics().await?.into_iter().map(|it| (it.name, it.partitions)),
+    );
+    let originals = BTreeSet::from_iter(mirror.topics.iter().map(|it| &it.source_topic_id));
+    let mut grown = other.list_topics().await?;
+    grown.retain(|it| {
+        originals.contains(&it.topic_id)
+            && counts.get(&it.name).is_some_and(|count| *count < it.partitions)
+    });
+    let commands = Vec::from_iter(
+        grown
+            .iter()
+            .map(|it| format!("`ottla topic alter {} --partitions {}`", it.name, it.partitions)),
+    );
+    anyhow::ensure!(
+        commands.is_empty(),
+        "nothing was changed, because the other cluster has more partitions. First run {} against this cluster",
+        commands.join(" and ")
+    );
+    Ok(())
 }
 
 /// Describes the groups and queues that were never copied here, or were deleted here during the outage.

@@ -165,6 +165,9 @@ impl Options {
     }
 }
 
+/// The exit status of a removed node, which a supervisor should not restart.
+const REMOVED: u8 = 78;
+
 pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
     match args.command {
         Some(Command::CheckRollout(args)) => return rollout::run(&args).await,
@@ -185,8 +188,13 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
     if args.exit_with_parent {
         stop_at_end_of_input(stop.clone());
     }
-    ottla_node::run(config, stop).await?;
-    Ok(ExitCode::SUCCESS)
+    match ottla_node::run(config, stop).await {
+        Err(error) if format!("{error:#}").contains("NODE_REMOVED") => {
+            ottla_cli::failure::report(&error, args.format);
+            Ok(ExitCode::from(REMOVED))
+        }
+        result => result.map(|()| ExitCode::SUCCESS),
+    }
 }
 
 /// Connects to the voters as the node would.

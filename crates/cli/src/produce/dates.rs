@@ -2,7 +2,6 @@
 //! that the topic will delete them. They are written all the same, and the user is warned
 //! once.
 
-use crate::topic::kept_ms;
 use ottla_cli::output;
 use ottla_client::Client;
 
@@ -18,7 +17,7 @@ impl Dates {
     /// Takes the answer of the first node that gives one, so as not to wait for a controller.
     pub(super) async fn of(client: &Client, topic: &str) -> Self {
         let described = client.admin().local_topic(topic).await.ok();
-        Self { kept_ms: described.as_ref().and_then(kept_ms), was_told: false }
+        Self { kept_ms: described.as_ref().and_then(|it| it.retention_ms()), was_told: false }
     }
 
     /// A warning about a record with this timestamp, if there is reason for one.

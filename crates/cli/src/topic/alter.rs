@@ -57,6 +57,11 @@ pub(crate) struct Alter {
     )]
     replication_factor: Option<u32>,
 
+    /// Open a topic to clients although its restore is unfinished. The missing records and group
+    /// offsets cannot be restored into it afterwards, and it keeps the options that it has now.
+    #[arg(long, group = "change", conflicts_with_all = ["configs", "delete_configs", "partitions", "replication_factor", "dry_run"])]
+    abandon_restore: bool,
+
     /// Validate the changes without applying them.
     #[arg(long)]
     dry_run: bool,
@@ -66,6 +71,19 @@ pub(crate) struct Alter {
 }
 
 pub(super) async fn run(admin: &Admin, args: Alter, format: Format) -> anyhow::Result<()> {
+    if args.abandon_restore {
+        let mut topic = admin.describe_topic(&args.name).await?.topic;
+        anyhow::ensure!(
+            topic.restore.take().is_some(),
+            "topic {} is not being restored",
+            args.name
+        );
+        admin.finish_restore(vec![topic.topic_id.clone()]).await?;
+        return Ok(format.print(
+            || format!("abandoned the restore; {}", altered(&topic, false)),
+            || to_json(&topic),
+        )?);
+    }
     if let Some(partitions) = args.partitions {
         return grow(admin, &args, partitions, format).await;
     }

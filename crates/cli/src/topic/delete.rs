@@ -4,7 +4,10 @@ use crate::connection::Connection;
 use ottla_cli::output::{self, Format};
 use ottla_client::{Client, v1};
 use ottla_proto::TopicId;
+use ottla_proto::health::{DISK_FULL, DISK_LOW};
 use serde_json::json;
+use std::time::Duration;
+use tokio::time::timeout;
 
 /// Delete topics and all their records.
 ///
@@ -38,6 +41,12 @@ pub(super) async fn run(client: &Client, args: &Delete) -> anyhow::Result<()> {
     let (admin, format) = (client.admin(), args.connection.format);
     // It may not be the one that somebody had in mind.
     let from = client.cluster_id().map(|id| format!(" from cluster {id}")).unwrap_or_default();
+    if !args.now && has_low_disk(client).await {
+        ottla_cli::failure::warn(
+            "a disk is low on space and discards deleted topics immediately, so `ottla topic restore` may be unable to undo this",
+            format,
+        );
+    }
     for name in &args.names {
         if args.now {
             let topic_id = args.id.map(|id| id.to_wire().into()).unwrap_or_default();
@@ -64,6 +73,16 @@ pub(super) async fn run(client: &Client, args: &Delete) -> anyhow::Result<()> {
         output::json(&json!({ "deleted": deleted }))?;
     }
     Ok(())
+}
+
+/// False if the user may not see the cluster's health, or a node is slow to report it.
+async fn has_low_disk(client: &Client) -> bool {
+    let health = timeout(Duration::from_secs(3), Box::pin(client.admin().cluster_health())).await;
+    health
+        .into_iter()
+        .flatten()
+        .flat_map(|it| it.conditions)
+        .any(|it| [DISK_LOW.name, DISK_FULL.name].contains(&&*it.name))
 }
 
 /// Whether the cluster confirms that it cannot restore a deleted topic, as below feature level 6.

@@ -88,7 +88,18 @@ fn text(described: &TopicDescription, held: &[Option<Partition>]) -> String {
     let holds = held::total(held).map_or_else(String::new, |held| {
         format!(", {}, {}", count(held.records, "record"), size(held.log_bytes))
     });
-    let head = format!("topic {}: {partitions}{holds}\nid {}", topic.name, uuid(&topic.topic_id));
+    let restore = topic.restore.as_ref().map(|it| {
+        format!(
+            "\nclosed to clients until it is restored from {}",
+            ottla_cli::output::printable(&it.source)
+        )
+    });
+    let head = format!(
+        "topic {}: {partitions}{holds}\nid {}{}",
+        topic.name,
+        uuid(&topic.topic_id),
+        restore.unwrap_or_default()
+    );
     let (mut sizes, mut places) = (Vec::new(), Vec::new());
     for (partition, held) in topic.partitions.iter().zip(held) {
         let index = partition.partition.to_string();

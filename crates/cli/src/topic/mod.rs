@@ -20,7 +20,7 @@ use ottla_cli::failure::warn;
 use ottla_cli::flags::{each_once, key_value};
 use ottla_cli::output::{self, Format, table};
 use ottla_client::v1::ErrorReason as R;
-use ottla_client::{Client, NewTopic, TopicDescription, v1};
+use ottla_client::{Client, NewTopic, v1};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -218,6 +218,8 @@ fn list_text(topics: &[v1::TopicSummary], held: Option<&[Option<Held>]>) -> Stri
     if held.is_some() {
         heading.extend(["RECORDS", "SIZE", "PER SECOND"]);
     }
+    let has_states = topics.iter().any(|it| it.restore.is_some());
+    heading.extend(has_states.then_some("STATE"));
     let rows = topics.iter().enumerate().map(|(index, topic)| {
         let (partitions, replicas) = (topic.partitions, topic.replication_factor);
         let target =
@@ -225,6 +227,9 @@ fn list_text(topics: &[v1::TopicSummary], held: Option<&[Option<Held>]>) -> Stri
         let mut row =
             vec![topic.name.clone(), partitions.to_string(), format!("{replicas}{target}")];
         row.extend(held.into_iter().flat_map(|held| Held::cells(held[index])));
+        row.extend(
+            has_states.then(|| topic.restore.as_ref().map_or("-", |_| "restoring").to_owned()),
+        );
         row
     });
     table(&heading, rows)
@@ -238,19 +243,10 @@ pub(crate) fn summaries(topics: &[v1::TopicSummary]) -> Vec<Value> {
             "partitions": topic.partitions,
             "replication_factor": topic.replication_factor,
             "target_replication_factor": topic.target_replication_factor,
+            "restoring_from": topic.restore.as_ref().map(|it| &it.source),
         })
     };
     topics.iter().map(summary).collect()
-}
-
-/// The topic's `retention.ms`; `None` if it does not delete records by age.
-pub(crate) fn kept_ms(described: &TopicDescription) -> Option<i64> {
-    let value = |name: &str| {
-        let option = described.options.iter().find(|option| option.name == name);
-        option.map(|option| &*option.value)
-    };
-    let deletes = value("cleanup.policy").is_some_and(|policy| policy.contains("delete"));
-    value("retention.ms")?.parse().ok().filter(|ms| deletes && *ms >= 0)
 }
 
 fn to_json(topic: &v1::TopicMetadata) -> Value {
@@ -258,6 +254,7 @@ fn to_json(topic: &v1::TopicMetadata) -> Value {
         "name": topic.name,
         "topic_id": uuid(&topic.topic_id),
         "configs": topic.configs.iter().collect::<BTreeMap<_, _>>(),
+        "restoring_from": topic.restore.as_ref().map(|it| &it.source),
         "partitions": topic.partitions.iter().map(partition_json).collect::<Vec<_>>(),
     })
 }

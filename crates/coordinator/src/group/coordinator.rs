@@ -118,7 +118,7 @@ impl GroupCoordinator {
     pub async fn commit(&self, group: &str, by: CommittedBy, commits: Vec<Commit>) -> Result<()> {
         self.execute(group, move |shard, batch, id| {
             let by = match by {
-                CommittedBy::Consumer(member @ Committer::Member(..)) => member,
+                CommittedBy::Consumer(it @ (Committer::Member(..) | Committer::Producer)) => it,
                 CommittedBy::Consumer(committer) => {
                     shard.check_not_classic(id).map(|()| committer)?
                 }

@@ -28,6 +28,7 @@ impl Partition {
             let done = RemoteLog { last_epoch, is_restoring: false, ..remote.clone() };
             return self.commit_state(done).await.map(|()| true);
         }
+        self.tier.metadata.image().check_restore_space(self.id)?;
         let RemoteBatches { batches, aborted } = match position.max(remote.start) {
             from if from < remote.end => self.read_copy(from).await?,
             _ => RemoteBatches::gap(position..remote.end),

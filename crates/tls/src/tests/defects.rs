@@ -139,3 +139,9 @@ fn the_common_name_is_the_most_specific_one() {
         assert_eq!(subject.common_name.as_deref(), Some(expected), "{}", subject.text);
     }
 }
+
+#[test]
+fn an_expired_ca_does_not_sign() {
+    let ca = Authority::create("test", std::time::Duration::ZERO).expect("a CA");
+    assert!(Authority::open(&ca).is_err_and(|error| error.contains("expired on")));
+}

@@ -65,7 +65,7 @@ fn one_full_directory_affects_only_its_replicas() {
     );
     let (&id, replica) = report.replicas.iter_mut().next().unwrap();
     replica.disk = 1;
-    let pressure = report.pressure(&Default::default());
+    let pressure = report.pressure(&Default::default(), &Default::default());
     assert_eq!((pressure.is_full, pressure.full_replicas), (false, [id].into()));
     let moves = planner::plan(Inputs { is_settled: false, ..fleet.inputs(&usage) }).moves;
     assert_eq!(

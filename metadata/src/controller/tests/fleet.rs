@@ -156,7 +156,7 @@ impl Fleet {
         for (node_id, report) in self.usage() {
             let before = self.image.placement.pressure(node_id).cloned().unwrap_or_default();
             let (broker_epoch, pressure) =
-                (self.image.brokers[&node_id].epoch, report.pressure(&before));
+                (self.image.brokers[&node_id].epoch, report.pressure(&self.image, &before));
             if pressure != before {
                 self.run(Command::Placement(PlacementCommand::ReportPressure {
                     node_id,

@@ -25,7 +25,7 @@ use tokio::time::Instant;
 /// Longest wait before the first check, as Kafka's. Logs are opened first.
 const MAX_INITIAL_DELAY: Duration = Duration::from_secs(30);
 
-/// The interval of retention while a disk is full, so that a lower retention takes effect promptly.
+/// The interval of retention while a disk is nearly full, so that a lower retention takes effect promptly.
 const FULL_DISK_CHECK: Duration = Duration::from_secs(5);
 
 /// Maintains the logs until the node stops. Work in progress is finished first, so nothing
@@ -38,7 +38,7 @@ pub(crate) async fn run(context: Arc<Context>) {
     );
     let retaining = every(
         &context,
-        |limits| match context.has_full_disk() {
+        |limits| match context.has_nearly_full_disk() {
             true => limits.retention_check.min(FULL_DISK_CHECK),
             false => limits.retention_check,
         },
@@ -126,7 +126,8 @@ async fn forget(context: &Context, partition: Arc<Partition>, log: Arc<Log>) {
 /// Applies `retention.ms` and `retention.bytes`, or their local counterparts.
 async fn retain(context: &Context, partition: Arc<Partition>, log: Arc<Log>) {
     let Some(up_to) = partition.committed() else { return };
-    let eviction = eviction(&context.image(), partition.id);
+    let lacks_space = partition.directory().is_some_and(|it| context.disks.of(it).pauses_moves());
+    let eviction = eviction(&context.image(), partition.id, lacks_space);
     if eviction.is_none() && !log.config().cleanup.delete {
         return;
     }
@@ -157,11 +158,14 @@ async fn retain(context: &Context, partition: Arc<Partition>, log: Arc<Log>) {
 
 /// For a partition that continues in the bucket: how much stays on disk, and the end of what was
 /// uploaded. Both come from one image, because a short retention without its limit loses records.
-fn eviction(image: &Image, id: PartitionId) -> Option<(Retention, Offset)> {
+fn eviction(image: &Image, id: PartitionId, lacks_space: bool) -> Option<(Retention, Offset)> {
     let topic = image.topics.get(&id.topic).filter(|it| it.tiering() == Tiering::Offload)?;
     let remote = image.remote.log(id);
-    (topic.uploads() || remote.manifest.is_some())
-        .then(|| (topic.config.local_retention(), remote.end))
+    let retention = match lacks_space && topic.uploads() {
+        true => Retention { ms: None, bytes: Some(0) },
+        false => topic.config.local_retention(),
+    };
+    (topic.uploads() || remote.manifest.is_some()).then(|| (retention, remote.end))
 }
 
 /// Deletes uploaded segments. Queues do not hold them, because they can read the bucket.

@@ -41,3 +41,27 @@ impl Disks {
         self.0.get(directory).map_or_else(Disk::default, |disk| *disk.read())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copies_and_logs_beside_a_nearly_full_disk_go_to_the_emptiest() {
+        let disks = |free: [u64; 3]| {
+            Disks(
+                free.map(|free| {
+                    RwLock::new(Disk {
+                        space: Some(Space { free, total: 100 }),
+                        headroom: 10,
+                        ..Disk::default()
+                    })
+                })
+                .into(),
+            )
+        };
+        assert_eq!(disks([20, 50, 30]).preferred(true), Some(1));
+        assert_eq!(disks([20, 50, 30]).preferred(false), None);
+        assert_eq!(disks([9, 20, 30]).preferred(false), Some(2));
+    }
+}

@@ -66,6 +66,8 @@ fn topic_in(
         let message = format!("topic `{name}` was deleted and created again since it was read");
         return Err(ApiError::new(R::UnknownTopic, message).with("topic_id_now", topic.id));
     }
+    // A restore sets the option last.
+    image.check_restored(name)?;
     if needs_index && !topic.config.key_index.is_enabled() {
         let message = format!("topic `{name}` has no key index: set {KEY_INDEX}=true on it");
         return Err(ApiError::new(R::InvalidConfig, message).with("option", KEY_INDEX));

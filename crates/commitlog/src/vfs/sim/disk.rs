@@ -23,6 +23,8 @@ pub(super) struct Disk {
     pub(super) full: bool,
     /// The reported free and total space.
     pub(super) space: Option<Space>,
+    /// If set, the reported free space follows the files.
+    pub(super) capacity: Option<u64>,
     /// Incremented by a crash: handles from before one are dead.
     pub(super) boot: u64,
     /// Number of changing calls until the power fails, if it is going to.
@@ -164,6 +166,15 @@ pub(super) fn enospc() -> io::Error {
 }
 
 impl Disk {
+    pub(super) fn used_bytes(&self) -> u64 {
+        let files = self
+            .dirs
+            .values()
+            .flat_map(|dir| dir.visible.values())
+            .filter_map(|it| self.files.get(it));
+        files.map(|it| it.visible.len() as u64).sum()
+    }
+
     /// Adds a directory. Its name is durable once its parent is synced.
     pub(super) fn add_dir(&mut self, dir: &Path) {
         self.dirs.entry(dir.to_owned()).or_default();

@@ -118,6 +118,12 @@ impl SimVfs {
         self.0.lock().space = space;
     }
 
+    /// Reports a size that leaves this much free now; `None`: no limit. Does not make any call fail.
+    pub fn limit_growth(&self, free_bytes: Option<u64>) {
+        let mut disk = self.0.lock();
+        disk.capacity = free_bytes.map(|it| it + disk.used_bytes());
+    }
+
     /// Removes all rules and random errors, and frees space.
     pub fn heal(&self) {
         let mut disk = self.0.lock();
@@ -322,6 +328,10 @@ impl Vfs for SimVfs {
     }
 
     fn space(&self, _dir: &Path) -> io::Result<Option<Space>> {
-        Ok(self.0.lock().space)
+        let disk = self.0.lock();
+        Ok(disk
+            .capacity
+            .map(|total| Space { free: total.saturating_sub(disk.used_bytes()), total })
+            .or(disk.space))
     }
 }

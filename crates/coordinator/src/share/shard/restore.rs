@@ -74,7 +74,12 @@ impl ShareShard {
         Restore { request, user }: Restore,
     ) -> Result<(), ApiError> {
         let image = self.image_at_level_5("restores of queues")?;
-        self.check_no_workers(id)?;
+        // Workers cannot hold jobs of a topic that is being restored.
+        if image.restores().next().is_none()
+            || request.topics().any(|it| image.check_restored(it).is_ok())
+        {
+            self.check_no_workers(id)?;
+        }
         batch.check_capacity()?;
         let topic_id = |name: &str| {
             let unknown =

@@ -307,7 +307,7 @@ class DescribeLogsResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[PartitionLog, _Mapping]]] = ...) -> None: ...
 
 class PartitionLog(_message.Message):
-    __slots__ = ("topic", "partition", "log_start_offset", "high_watermark", "log_bytes", "records_since", "tiering")
+    __slots__ = ("topic", "partition", "log_start_offset", "high_watermark", "log_bytes", "records_since", "tiering", "write_obstacle")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     LOG_START_OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -315,6 +315,7 @@ class PartitionLog(_message.Message):
     LOG_BYTES_FIELD_NUMBER: _ClassVar[int]
     RECORDS_SINCE_FIELD_NUMBER: _ClassVar[int]
     TIERING_FIELD_NUMBER: _ClassVar[int]
+    WRITE_OBSTACLE_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     log_start_offset: int
@@ -322,7 +323,8 @@ class PartitionLog(_message.Message):
     log_bytes: int
     records_since: int
     tiering: PartitionTiering
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., log_bytes: _Optional[int] = ..., records_since: _Optional[int] = ..., tiering: _Optional[_Union[PartitionTiering, _Mapping]] = ...) -> None: ...
+    write_obstacle: str
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., log_bytes: _Optional[int] = ..., records_since: _Optional[int] = ..., tiering: _Optional[_Union[PartitionTiering, _Mapping]] = ..., write_obstacle: _Optional[str] = ...) -> None: ...
 
 class PartitionTiering(_message.Message):
     __slots__ = ("local_start_offset", "remote_end_offset", "remote_bytes", "remote_objects", "upload_lag_bytes", "upload_lag_ms", "error", "key_id")
@@ -383,7 +385,9 @@ class ImportBatchesRequest(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., partition: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., from_offset: _Optional[int] = ..., until_offset: _Optional[int] = ..., record_batches: _Optional[bytes] = ...) -> None: ...
 
 class ImportBatchesResponse(_message.Message):
-    __slots__ = ("header",)
+    __slots__ = ("header", "end_offset")
     HEADER_FIELD_NUMBER: _ClassVar[int]
+    END_OFFSET_FIELD_NUMBER: _ClassVar[int]
     header: _types_pb2.ResponseHeader
-    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
+    end_offset: int
+    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., end_offset: _Optional[int] = ...) -> None: ...

@@ -62,7 +62,7 @@ class NodeMetadata(_message.Message):
     def __init__(self, node_id: _Optional[int] = ..., endpoint: _Optional[_Union[_types_pb2.Endpoint, _Mapping]] = ..., rack: _Optional[str] = ..., fenced: bool = ..., broker_epoch: _Optional[int] = ...) -> None: ...
 
 class TopicMetadata(_message.Message):
-    __slots__ = ("name", "topic_id", "partitions", "configs", "max_message_bytes", "no_effect_configs")
+    __slots__ = ("name", "topic_id", "partitions", "configs", "max_message_bytes", "no_effect_configs", "restore")
     class ConfigsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -76,13 +76,23 @@ class TopicMetadata(_message.Message):
     CONFIGS_FIELD_NUMBER: _ClassVar[int]
     MAX_MESSAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
     NO_EFFECT_CONFIGS_FIELD_NUMBER: _ClassVar[int]
+    RESTORE_FIELD_NUMBER: _ClassVar[int]
     name: str
     topic_id: bytes
     partitions: _containers.RepeatedCompositeFieldContainer[PartitionMetadata]
     configs: _containers.ScalarMap[str, str]
     max_message_bytes: int
     no_effect_configs: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., partitions: _Optional[_Iterable[_Union[PartitionMetadata, _Mapping]]] = ..., configs: _Optional[_Mapping[str, str]] = ..., max_message_bytes: _Optional[int] = ..., no_effect_configs: _Optional[_Iterable[str]] = ...) -> None: ...
+    restore: TopicRestore
+    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., partitions: _Optional[_Iterable[_Union[PartitionMetadata, _Mapping]]] = ..., configs: _Optional[_Mapping[str, str]] = ..., max_message_bytes: _Optional[int] = ..., no_effect_configs: _Optional[_Iterable[str]] = ..., restore: _Optional[_Union[TopicRestore, _Mapping]] = ...) -> None: ...
+
+class TopicRestore(_message.Message):
+    __slots__ = ("id", "source")
+    ID_FIELD_NUMBER: _ClassVar[int]
+    SOURCE_FIELD_NUMBER: _ClassVar[int]
+    id: str
+    source: str
+    def __init__(self, id: _Optional[str] = ..., source: _Optional[str] = ...) -> None: ...
 
 class PartitionMetadata(_message.Message):
     __slots__ = ("partition", "leader_id", "leader_epoch", "partition_epoch", "replicas", "isr", "elr", "last_known_elr", "recovering", "adding_replicas", "removing_replicas")

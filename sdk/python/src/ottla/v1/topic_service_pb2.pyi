@@ -1,4 +1,5 @@
 # mypy: ignore-errors
+from ottla.v1 import group_service_pb2 as _group_service_pb2
 from ottla.v1 import metadata_service_pb2 as _metadata_service_pb2
 from ottla.v1 import types_pb2 as _types_pb2
 from google.protobuf.internal import containers as _containers
@@ -318,18 +319,20 @@ class ListTopicsResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., topics: _Optional[_Iterable[_Union[TopicSummary, _Mapping]]] = ...) -> None: ...
 
 class TopicSummary(_message.Message):
-    __slots__ = ("name", "topic_id", "partitions", "replication_factor", "target_replication_factor")
+    __slots__ = ("name", "topic_id", "partitions", "replication_factor", "target_replication_factor", "restore")
     NAME_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     REPLICATION_FACTOR_FIELD_NUMBER: _ClassVar[int]
     TARGET_REPLICATION_FACTOR_FIELD_NUMBER: _ClassVar[int]
+    RESTORE_FIELD_NUMBER: _ClassVar[int]
     name: str
     topic_id: bytes
     partitions: int
     replication_factor: int
     target_replication_factor: int
-    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., partitions: _Optional[int] = ..., replication_factor: _Optional[int] = ..., target_replication_factor: _Optional[int] = ...) -> None: ...
+    restore: _metadata_service_pb2.TopicRestore
+    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., partitions: _Optional[int] = ..., replication_factor: _Optional[int] = ..., target_replication_factor: _Optional[int] = ..., restore: _Optional[_Union[_metadata_service_pb2.TopicRestore, _Mapping]] = ...) -> None: ...
 
 class DescribeTopicRequest(_message.Message):
     __slots__ = ("name", "local")
@@ -410,3 +413,65 @@ class PartitionLoss(_message.Message):
     is_tail: bool
     absent_nodes: _containers.RepeatedScalarFieldContainer[int]
     def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., start_offset: _Optional[int] = ..., end_offset: _Optional[int] = ..., is_tail: bool = ..., absent_nodes: _Optional[_Iterable[int]] = ...) -> None: ...
+
+class BeginRestoreRequest(_message.Message):
+    __slots__ = ("restore", "topics", "validate_only")
+    class Topic(_message.Message):
+        __slots__ = ("name", "replication_factor", "configs", "partition_bytes")
+        class ConfigsEntry(_message.Message):
+            __slots__ = ("key", "value")
+            KEY_FIELD_NUMBER: _ClassVar[int]
+            VALUE_FIELD_NUMBER: _ClassVar[int]
+            key: str
+            value: str
+            def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
+        NAME_FIELD_NUMBER: _ClassVar[int]
+        REPLICATION_FACTOR_FIELD_NUMBER: _ClassVar[int]
+        CONFIGS_FIELD_NUMBER: _ClassVar[int]
+        PARTITION_BYTES_FIELD_NUMBER: _ClassVar[int]
+        name: str
+        replication_factor: int
+        configs: _containers.ScalarMap[str, str]
+        partition_bytes: _containers.RepeatedScalarFieldContainer[int]
+        def __init__(self, name: _Optional[str] = ..., replication_factor: _Optional[int] = ..., configs: _Optional[_Mapping[str, str]] = ..., partition_bytes: _Optional[_Iterable[int]] = ...) -> None: ...
+    RESTORE_FIELD_NUMBER: _ClassVar[int]
+    TOPICS_FIELD_NUMBER: _ClassVar[int]
+    VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
+    restore: _metadata_service_pb2.TopicRestore
+    topics: _containers.RepeatedCompositeFieldContainer[BeginRestoreRequest.Topic]
+    validate_only: bool
+    def __init__(self, restore: _Optional[_Union[_metadata_service_pb2.TopicRestore, _Mapping]] = ..., topics: _Optional[_Iterable[_Union[BeginRestoreRequest.Topic, _Mapping]]] = ..., validate_only: bool = ...) -> None: ...
+
+class BeginRestoreResponse(_message.Message):
+    __slots__ = ("header", "topic_ids")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_IDS_FIELD_NUMBER: _ClassVar[int]
+    header: _types_pb2.ResponseHeader
+    topic_ids: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., topic_ids: _Optional[_Iterable[bytes]] = ...) -> None: ...
+
+class RestoreOffsetsRequest(_message.Message):
+    __slots__ = ("group", "offsets")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    OFFSETS_FIELD_NUMBER: _ClassVar[int]
+    group: str
+    offsets: _containers.RepeatedCompositeFieldContainer[_group_service_pb2.OffsetCommit]
+    def __init__(self, group: _Optional[str] = ..., offsets: _Optional[_Iterable[_Union[_group_service_pb2.OffsetCommit, _Mapping]]] = ...) -> None: ...
+
+class RestoreOffsetsResponse(_message.Message):
+    __slots__ = ("header",)
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    header: _types_pb2.ResponseHeader
+    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
+
+class FinishRestoreRequest(_message.Message):
+    __slots__ = ("topic_ids",)
+    TOPIC_IDS_FIELD_NUMBER: _ClassVar[int]
+    topic_ids: _containers.RepeatedScalarFieldContainer[bytes]
+    def __init__(self, topic_ids: _Optional[_Iterable[bytes]] = ...) -> None: ...
+
+class FinishRestoreResponse(_message.Message):
+    __slots__ = ("header",)
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    header: _types_pb2.ResponseHeader
+    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...

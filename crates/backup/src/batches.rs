@@ -3,16 +3,16 @@
 //!
 //! Not its job: what the batches mean.
 
-use super::error::Damage;
-use super::manifest::{FileEntry, file_name, hex};
+use crate::error::Damage;
+use crate::manifest::{FileEntry, file_name, hex};
 use bytes::{Bytes, BytesMut};
-use ottla_node::inspect::BatchHeader;
+use ottla_commitlog::format::BatchHeader;
 use ottla_proto::MAX_BATCH_BYTES;
 use sha2::{Digest as _, Sha256};
+use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, ErrorKind, Read as _, Write as _};
 use std::path::{Path, PathBuf};
-use tokio::task::block_in_place;
 
 /// Bytes at which a file is finished and the next one begun: the unit in which a backup is
 /// copied elsewhere, and copied again if that fails.
@@ -28,7 +28,7 @@ const HEADER_BYTES: usize = 61;
 const CRC_START: usize = 21;
 
 /// Writes the files of one partition.
-pub(super) struct BatchWriter {
+pub(crate) struct BatchWriter {
     dir: PathBuf,
     file_bytes: u64,
     open: Option<OpenFile>,
@@ -44,7 +44,7 @@ struct OpenFile {
 
 impl BatchWriter {
     /// Creates `dir` and writes into it.
-    pub(super) fn create(dir: PathBuf) -> io::Result<Self> {
+    pub(crate) fn create(dir: PathBuf) -> io::Result<Self> {
         Self::with_files_of(dir, FILE_BYTES)
     }
 
@@ -53,7 +53,7 @@ impl BatchWriter {
         Ok(Self { dir, file_bytes, open: None, finished: Vec::new() })
     }
 
-    pub(super) fn append(&mut self, header: &BatchHeader, batch: &[u8]) -> io::Result<()> {
+    pub(crate) fn append(&mut self, header: &BatchHeader, batch: &[u8]) -> io::Result<()> {
         if self.open.as_ref().is_some_and(|open| open.bytes >= self.file_bytes) {
             self.finish_file()?;
         }
@@ -83,14 +83,14 @@ impl BatchWriter {
             return Ok(());
         };
         let file = file.into_inner()?;
-        block_in_place(|| file.sync_all())?;
+        file.sync_all()?;
         fs::rename(self.temporary(base_offset), self.dir.join(file_name(base_offset)))?;
         self.finished.push(FileEntry { base_offset, bytes, sha256: hex(&sha256.finalize()) });
         Ok(())
     }
 
     /// Syncs all files and the directory.
-    pub(super) fn finish(mut self) -> io::Result<Vec<FileEntry>> {
+    pub(crate) fn finish(mut self) -> io::Result<Vec<FileEntry>> {
         self.finish_file()?;
         File::open(&self.dir)?.sync_all()?;
         Ok(self.finished)
@@ -98,10 +98,48 @@ impl BatchWriter {
 }
 
 /// A batch's header, and all of its bytes.
-pub(super) type ReadBatch = (BatchHeader, Bytes);
+pub(crate) type ReadBatch = (BatchHeader, Bytes);
+
+/// A chunk ends with the batch that reaches this size.
+const CHUNK_BYTES: usize = 1024 * 1024;
+
+/// The batches of a partition's files. It finds damage that occurred after they were verified.
+pub(crate) struct PartitionReader {
+    dir: PathBuf,
+    files: VecDeque<FileEntry>,
+    open: Option<BatchReader>,
+}
+
+impl PartitionReader {
+    pub(crate) fn new(dir: PathBuf, files: &[FileEntry]) -> Self {
+        Self { dir, files: files.to_vec().into(), open: None }
+    }
+
+    /// Returns the next batches, and the reader for the rest unless they are the last.
+    pub(crate) async fn read(mut self) -> anyhow::Result<(Vec<ReadBatch>, Option<Self>)> {
+        ottla_host::blocking(move || {
+            let (mut chunk, mut bytes) = (Vec::new(), 0);
+            while bytes < CHUNK_BYTES
+                && let Some(file) = self.files.front()
+            {
+                let mut reader =
+                    self.open.take().map_or_else(|| BatchReader::open(&self.dir, file), Ok)?;
+                if let Some(batch) = reader.next()? {
+                    (bytes, self.open) = (bytes + batch.1.len(), Some(reader));
+                    chunk.push(batch);
+                } else {
+                    reader.check_end(file)?;
+                    self.files.pop_front();
+                }
+            }
+            Ok((chunk, Some(self).filter(|it| !it.files.is_empty())))
+        })
+        .await?
+    }
+}
 
 /// The batches of one file, one after another.
-pub(super) struct BatchReader {
+pub(crate) struct BatchReader {
     path: PathBuf,
     file: BufReader<File>,
     position: u64,
@@ -109,7 +147,7 @@ pub(super) struct BatchReader {
 }
 
 impl BatchReader {
-    pub(super) fn open(dir: &Path, entry: &FileEntry) -> Result<Self, Damage> {
+    pub(crate) fn open(dir: &Path, entry: &FileEntry) -> Result<Self, Damage> {
         let path = dir.join(file_name(entry.base_offset));
         let opened = File::open(&path).and_then(|file| Ok((file.metadata()?.len(), file)));
         let damage = |reason: String| Damage { path: path.clone(), position: 0, reason };
@@ -122,7 +160,7 @@ impl BatchReader {
     }
 
     /// The next batch; `None` at the end.
-    pub(super) fn next(&mut self) -> Result<Option<ReadBatch>, Damage> {
+    pub(crate) fn next(&mut self) -> Result<Option<ReadBatch>, Damage> {
         let mut batch = BytesMut::zeroed(HEADER_BYTES);
         match self.file.read_exact(&mut batch[..1]) {
             Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(None),
@@ -148,7 +186,7 @@ impl BatchReader {
     }
 
     /// After the last batch: checks that the file is the one that was written.
-    pub(super) fn check_end(self, entry: &FileEntry) -> Result<(), Damage> {
+    pub(crate) fn check_end(self, entry: &FileEntry) -> Result<(), Damage> {
         let found = hex(&self.sha256.clone().finalize());
         if found != entry.sha256 {
             return Err(self.damage(format!("SHA-256 is {found} instead of {}", entry.sha256)));
@@ -156,14 +194,14 @@ impl BatchReader {
         Ok(())
     }
 
-    pub(super) fn damage(&self, reason: impl ToString) -> Damage {
+    pub(crate) fn damage(&self, reason: impl ToString) -> Damage {
         let (path, position) = (self.path.clone(), self.position);
         Damage { path, position, reason: reason.to_string() }
     }
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use super::*;
     use ottla_commitlog::format::{
         BatchOptions, NewRecord, Placeholder, TimestampType, decode_records, encode_batch,
@@ -173,7 +211,7 @@ pub(super) mod tests {
 
     /// A batch that begins at offset `base`, with the records `kept`; compaction removed the
     /// others.
-    pub(in super::super) fn batch(base: u64, kept: &[u64]) -> Bytes {
+    pub(crate) fn batch(base: u64, kept: &[u64]) -> Bytes {
         let last = kept.last().expect("a record");
         let record = |delta: u64| NewRecord {
             key: Some(format!("k{delta}").into()),
@@ -191,7 +229,7 @@ pub(super) mod tests {
         encode_kept(&header, &records, None).expect("a batch").freeze()
     }
 
-    pub(in super::super) fn placeholder(base_offset: u64, last_offset: u64) -> Bytes {
+    pub(crate) fn placeholder(base_offset: u64, last_offset: u64) -> Bytes {
         encode_placeholder(&Placeholder {
             base_offset,
             last_offset,
@@ -205,7 +243,7 @@ pub(super) mod tests {
         .freeze()
     }
 
-    pub(in super::super) fn written(dir: &Path, batches: &[Bytes], file: u64) -> Vec<FileEntry> {
+    pub(crate) fn written(dir: &Path, batches: &[Bytes], file: u64) -> Vec<FileEntry> {
         let mut writer = BatchWriter::with_files_of(dir.to_owned(), file).expect("a directory");
         for batch in batches {
             let header = BatchHeader::parse(batch).expect("a header");

@@ -1,11 +1,11 @@
 //! The cluster that a backup is restored into: whether it can take the backup, its topics
 //! before and after they are filled, and its groups.
 
-use super::error::BackupError;
-use super::journal::Known;
-use super::manifest::{TopicEntry, hex};
-use crate::topic::kept_ms;
+use crate::error::BackupError;
+use crate::journal::Known;
+use crate::manifest::{TopicEntry, hex};
 use anyhow::Context as _;
+use bytes::Bytes;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use ottla_client::{
     Client, ConfigChange, NewTopic, StartPosition, TopicChange, TopicDescription, v1,
@@ -43,6 +43,9 @@ const ANY_DATE: [(&str, &str); 2] = [
 /// The feature level that brought these limits.
 const DATES: u32 = 4;
 
+/// The feature level that brought tiered storage.
+const TIERING: u32 = 5;
+
 /// The feature level that allows batches above [`STANDARD_BATCH_BYTES`].
 const LARGE_BATCHES: u32 = 5;
 
@@ -58,7 +61,7 @@ fn filling(feature_level: u32) -> impl Iterator<Item = (String, String)> {
 
 /// How far the restore is, as the cluster shows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(crate) enum Stage {
     /// No records are written yet. These topics exist already.
     Blank(BTreeSet<String>),
     /// All topics exist and have some of their records.
@@ -76,18 +79,18 @@ impl Stage {
     }
 }
 
-pub(super) struct Target<'a> {
-    pub(super) client: Client,
+pub(crate) struct Target<'a> {
+    pub(crate) client: Client,
     /// With their options in the new cluster.
-    pub(super) topics: &'a [TopicEntry],
+    pub(crate) topics: &'a [TopicEntry],
     /// Options to set on the cluster.
-    pub(super) cluster_options: Option<&'a BTreeMap<String, String>>,
-    pub(super) feature_level: u32,
+    pub(crate) cluster_options: Option<&'a BTreeMap<String, String>>,
+    pub(crate) feature_level: u32,
 }
 
 impl Target<'_> {
     /// Checks that everything that is missing can be created. Changes nothing.
-    pub(super) async fn check(
+    pub(crate) async fn check(
         &self,
         stage: &Stage,
         groups: impl Iterator<Item = &str>,
@@ -103,7 +106,7 @@ impl Target<'_> {
     }
 
     /// Checks that the cluster can restore these queues, and that they have no workers.
-    pub(super) async fn check_queues(&self, queues: BTreeSet<&str>) -> anyhow::Result<()> {
+    pub(crate) async fn check_queues(&self, queues: BTreeSet<&str>) -> anyhow::Result<()> {
         if queues.is_empty() {
             return Ok(());
         }
@@ -131,7 +134,7 @@ impl Target<'_> {
 
     /// Finds out whether the topics are absent, or are those that the journal says the restore
     /// created. Any others were created by something else, and are an error.
-    pub(super) async fn stage(&self, known: &Known) -> anyhow::Result<Stage> {
+    pub(crate) async fn stage(&self, known: &Known) -> anyhow::Result<Stage> {
         let there = self.ids().await?;
         let is_ours = known.topics.as_ref() == Some(&there);
         let was_begun = known.purpose.is_some() && known.topics.is_none();
@@ -144,11 +147,66 @@ impl Target<'_> {
         }
     }
 
+    /// Fails if one of the topics exists and does not belong to this restore.
+    pub(crate) async fn stage_of(&self, restore: &v1::TopicRestore) -> anyhow::Result<Stage> {
+        let (mut own, mut foreign) = (BTreeSet::new(), Vec::new());
+        for topic in self.existing().await? {
+            match topic.restore {
+                Some(it) if it.id == restore.id => _ = own.insert(topic.name),
+                Some(it) => {
+                    return Err(
+                        BackupError::OtherSource { topic: topic.name, origin: it.source }.into()
+                    );
+                }
+                None => foreign.push(topic.name),
+            }
+        }
+        anyhow::ensure!(foreign.is_empty(), BackupError::TopicsExist(foreign));
+        Ok(Stage::Blank(own))
+    }
+
+    /// Creates the missing topics, closed to clients, and returns the ids of all.
+    pub(crate) async fn begin(
+        &self,
+        restore: &v1::TopicRestore,
+        validate_only: bool,
+    ) -> anyhow::Result<Vec<Bytes>> {
+        self.set_on_cluster(validate_only).await?;
+        let topics = self.topics.iter().map(|topic| v1::begin_restore_request::Topic {
+            name: topic.name.clone(),
+            replication_factor: topic.replication_factor,
+            configs: while_filled(topic, self.feature_level),
+            partition_bytes: topic.partitions.iter().map(|it| it.bytes()).collect(),
+        });
+        let request = v1::BeginRestoreRequest {
+            restore: Some(restore.clone()),
+            topics: topics.collect(),
+            validate_only,
+        };
+        Ok(self.client.admin().begin_restore(request).await?)
+    }
+
+    /// Fails with `Superseded` unless the topics still have these ids, and are closed.
+    pub(crate) async fn check_closed(&self, ids: &[Bytes]) -> anyhow::Result<()> {
+        let closed = BTreeSet::from_iter(
+            self.existing().await?.into_iter().filter_map(|it| it.restore.and(Some(it.topic_id))),
+        );
+        match self.topics.iter().zip(ids).find(|(_, id)| !closed.contains(*id)) {
+            Some((topic, _)) => Err(BackupError::Superseded(topic.name.clone()).into()),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) async fn existing(&self) -> anyhow::Result<Vec<v1::TopicSummary>> {
+        let names = BTreeSet::from_iter(self.topics.iter().map(|it| &it.name));
+        let mut topics = self.client.admin().list_topics().await?;
+        topics.retain(|it| names.contains(&it.name));
+        Ok(topics)
+    }
+
     /// Ids of the topics that exist, by name.
-    pub(super) async fn ids(&self) -> anyhow::Result<BTreeMap<String, String>> {
-        let there = self.client.admin().list_topics().await?.into_iter();
-        let ours = there.filter(|found| self.topics.iter().any(|topic| topic.name == found.name));
-        Ok(ours.map(|found| (found.name, hex(&found.topic_id))).collect())
+    pub(crate) async fn ids(&self) -> anyhow::Result<BTreeMap<String, String>> {
+        Ok(self.existing().await?.into_iter().map(|it| (it.name, hex(&it.topic_id))).collect())
     }
 
     /// Whether these topics are as a restore creates them, and still empty.
@@ -169,7 +227,7 @@ impl Target<'_> {
     }
 
     /// Creates the missing topics, with the options for filling.
-    pub(super) async fn create(&self, stage: &Stage) -> anyhow::Result<()> {
+    pub(crate) async fn create(&self, stage: &Stage) -> anyhow::Result<()> {
         self.set_on_cluster(false).await?;
         let options = |topic: &TopicEntry| while_filled(topic, self.feature_level);
         self.create_all(stage, options, false).await
@@ -220,7 +278,7 @@ impl Target<'_> {
     }
 
     /// Gives the filled topics their final options.
-    pub(super) async fn finish(&self) -> anyhow::Result<()> {
+    pub(crate) async fn finish(&self) -> anyhow::Result<()> {
         let alter = |topic: &TopicEntry| {
             let (admin, name, change) =
                 (self.client.admin(), topic.name.clone(), afterwards(topic, self.feature_level));
@@ -232,7 +290,7 @@ impl Target<'_> {
         self.for_all(alter).await.map(drop)
     }
 
-    pub(super) async fn commit(
+    pub(crate) async fn commit(
         &self,
         group: &str,
         offsets: Vec<v1::OffsetCommit>,
@@ -243,13 +301,17 @@ impl Target<'_> {
         Ok(())
     }
 
-    /// Warnings of records that retention will delete soon.
-    pub(super) async fn old_records(&self) -> anyhow::Result<Vec<String>> {
+    pub(crate) async fn describe(&self) -> anyhow::Result<Vec<TopicDescription>> {
         let describe = |topic: &TopicEntry| {
             let (admin, name) = (self.client.admin(), topic.name.clone());
             async move { Ok(admin.describe_topic(&name).await?) }
         };
-        let described = self.for_all(describe).await?;
+        self.for_all(describe).await
+    }
+
+    /// Warnings of records that retention will delete soon.
+    pub(crate) async fn old_records(&self) -> anyhow::Result<Vec<String>> {
+        let described = self.describe().await?;
         let now_ms = ottla_host::wall_clock_ms();
         let pairs = self.topics.iter().zip(&described);
         Ok(pairs.filter_map(|(topic, described)| too_old(topic, described, now_ms)).collect())
@@ -259,11 +321,19 @@ impl Target<'_> {
 fn while_filled(topic: &TopicEntry, feature_level: u32) -> HashMap<String, String> {
     // A lookup in an incomplete topic would return an old version.
     let options = topic.options.clone().into_iter().filter(|(name, _)| name != "key.index");
-    options.chain(filling(feature_level)).collect()
+    let mut options: HashMap<_, _> = options.chain(filling(feature_level)).collect();
+    // Without compaction, a tiered topic would offload its records, and then could not be compacted again.
+    if topic.options.get("cleanup.policy").is_some_and(|it| it.contains("compact"))
+        && feature_level >= TIERING
+    {
+        options.insert("remote.storage.enable".to_owned(), "false".to_owned());
+    }
+    options
 }
 
 fn afterwards(topic: &TopicEntry, feature_level: u32) -> TopicChange {
-    let filling = filling(feature_level).map(|(key, _)| key);
+    let filling =
+        while_filled(topic, feature_level).into_keys().collect::<BTreeSet<_>>().into_iter();
     TopicChange {
         set: topic.options.clone().into_iter().collect(),
         unset: filling.filter(|key| !topic.options.contains_key(key)).collect(),
@@ -273,13 +343,13 @@ fn afterwards(topic: &TopicEntry, feature_level: u32) -> TopicChange {
 
 /// A warning, if all records of a partition are older than the topic's retention.
 fn too_old(topic: &TopicEntry, described: &TopicDescription, now_ms: i64) -> Option<String> {
-    let kept_ms = kept_ms(described)?;
+    let kept_ms = described.retention_ms()?;
     let newest = |partition: &super::manifest::PartitionEntry| partition.newest_timestamp_ms;
     let mut newest = topic.partitions.iter().filter_map(newest);
     newest.any(|ms| ms < now_ms.saturating_sub(kept_ms)).then(|| {
         let name = &topic.name;
         format!(
-            "ottla: {name} has records older than its retention.ms of {kept_ms}, which will be \
+            "{name} has records older than its retention.ms of {kept_ms}, which will be \
              deleted soon; `ottla topic alter {name} --config retention.ms=-1` keeps them"
         )
     })
@@ -288,7 +358,7 @@ fn too_old(topic: &TopicEntry, described: &TopicDescription, now_ms: i64) -> Opt
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backup::manifest::PartitionEntry;
+    use crate::manifest::PartitionEntry;
 
     fn topic(options: &[(&str, &str)]) -> TopicEntry {
         let options = options.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect();
@@ -323,6 +393,8 @@ mod tests {
         assert_eq!(unset, [&kept[..], &["retention.bytes", "retention.ms"]].concat());
         assert_eq!(while_filled(&topic, DATES).len(), 8);
         assert_eq!(afterwards(&topic, DATES).unset.len(), 6);
+        assert_eq!(while_filled(&topic, TIERING)["remote.storage.enable"], "false");
+        assert_eq!(afterwards(&topic, TIERING).unset.len(), 7);
     }
 
     #[test]

@@ -5,31 +5,31 @@
 //! after the cut. A read-committed fetch would hide the former and return the latter. So the tail
 //! is read uncommitted, twice: first for the markers, then for the records.
 
-use super::batches::BatchWriter;
-use super::manifest::{PartitionEntry, file_name};
-use super::mapping::{has_records, records_from};
-use super::source::{Fetched, Log};
-use super::uncommitted::Uncommitted;
+use crate::batches::BatchWriter;
+use crate::manifest::{PartitionEntry, file_name};
+use crate::mapping::{has_records, records_from};
+use crate::progress::Progress;
+use crate::source::{Fetched, Log};
+use crate::uncommitted::Uncommitted;
 use bytes::Bytes;
-use ottla_cli::progress::Progress;
 use ottla_client::v1::IsolationLevel::{ReadCommitted, ReadUncommitted};
-use ottla_node::inspect::{BatchHeader, batch_headers};
+use ottla_commitlog::format::{BatchHeader, batch_headers};
 use std::io;
 use std::path::PathBuf;
 
 /// A partition, and how much of it is copied. No file is open between two passes.
 #[derive(Clone)]
-pub(super) struct Copied {
+pub(crate) struct Copied {
     dir: PathBuf,
     /// Its `until` is the next offset to read.
-    pub(super) entry: PartitionEntry,
-    pub(super) has_transactions: bool,
+    pub(crate) entry: PartitionEntry,
+    pub(crate) has_transactions: bool,
     /// The offset after the last batch written.
     written_until: u64,
 }
 
 impl Copied {
-    pub(super) fn new(dir: PathBuf, partition: u32, from: u64) -> io::Result<Self> {
+    pub(crate) fn new(dir: PathBuf, partition: u32, from: u64) -> io::Result<Self> {
         std::fs::create_dir_all(&dir)?;
         let entry = PartitionEntry {
             partition,
@@ -43,22 +43,22 @@ impl Copied {
     }
 
     /// Copies the committed records below a last stable offset.
-    pub(super) async fn copy_stable(
+    pub(crate) async fn copy_stable(
         &mut self,
         log: &impl Log,
         until: u64,
-        progress: &Progress,
+        progress: &dyn Progress,
     ) -> anyhow::Result<()> {
         self.copy(log, until, None, progress).await.map(drop)
     }
 
     /// Copies the records that were committed when `cut` was the high watermark. Returns false if
     /// compaction or retention removed any record of the tail first.
-    pub(super) async fn copy_tail(
+    pub(crate) async fn copy_tail(
         &mut self,
         log: &impl Log,
         cut: u64,
-        progress: &Progress,
+        progress: &dyn Progress,
     ) -> anyhow::Result<bool> {
         let (mut uncommitted, mut position) = (Uncommitted::default(), self.entry.until);
         while position < cut {
@@ -80,7 +80,7 @@ impl Copied {
     }
 
     /// Deletes the files that were written since `earlier`.
-    pub(super) fn discard_since(&self, earlier: &Self) -> io::Result<()> {
+    pub(crate) fn discard_since(&self, earlier: &Self) -> io::Result<()> {
         let mut files = self.entry.files.iter().skip(earlier.entry.files.len());
         files.try_for_each(|file| std::fs::remove_file(self.dir.join(file_name(file.base_offset))))
     }
@@ -91,7 +91,7 @@ impl Copied {
         log: &impl Log,
         until: u64,
         tail: Option<&Uncommitted>,
-        progress: &Progress,
+        progress: &dyn Progress,
     ) -> anyhow::Result<u64> {
         if self.entry.until >= until {
             return Ok(0);
@@ -155,10 +155,9 @@ impl Copied {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backup::batches::BatchReader;
-    use crate::backup::batches::tests::{batch, placeholder};
+    use crate::batches::BatchReader;
+    use crate::batches::tests::{batch, placeholder};
     use bytes::BytesMut;
-    use ottla_cli::progress::Unit;
     use ottla_client::v1::IsolationLevel;
     use ottla_commitlog::format::{
         BatchOptions, EndTxnMarker, NewRecord, ProducerSequence, TxnOutcome, encode_batch,
@@ -199,10 +198,10 @@ mod tests {
         at(offset, &encode_marker(&EndTxnMarker { kind, coordinator_epoch: 0 }, id, 0, 0))
     }
 
-    fn start(from: u64) -> (tempfile::TempDir, Copied, Progress) {
+    fn start(from: u64) -> (tempfile::TempDir, Copied, crate::Silent) {
         let dir = tempfile::tempdir().expect("a directory");
         let copied = Copied::new(dir.path().to_owned(), 0, from).expect("a directory");
-        (dir, copied, Progress::new(Unit::Bytes, None, false))
+        (dir, copied, crate::Silent)
     }
 
     /// The base offsets of the batches with records in the files.

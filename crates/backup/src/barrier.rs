@@ -16,7 +16,7 @@ const PAUSE: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Fails unless `read` saw each transaction entirely or not at all.
-pub(super) async fn without_commits<T>(
+pub(crate) async fn without_commits<T>(
     admin: &Admin,
     read: impl Future<Output = anyhow::Result<T>>,
 ) -> anyhow::Result<T> {

@@ -1,6 +1,6 @@
 //! Work queues in a backup: their options, bindings and unfinished jobs.
 
-use super::manifest::QueueEntry;
+use crate::manifest::QueueEntry;
 use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -12,16 +12,16 @@ use prost::Message as _;
 use std::collections::BTreeSet;
 
 #[derive(Debug)]
-pub(super) struct Queue {
-    pub(super) name: String,
-    pub(super) has_push: bool,
-    pub(super) export: QueueExport,
+pub struct Queue {
+    pub name: String,
+    pub(crate) has_push: bool,
+    pub(crate) export: QueueExport,
     /// The topics that were exported. Not stored in the backup.
     topic_ids: BTreeSet<(String, Bytes)>,
 }
 
 /// The names of all queues. A release without queues has none.
-pub(super) async fn names(admin: &Admin) -> Result<Vec<String>, ClientError> {
+pub(crate) async fn names(admin: &Admin) -> Result<Vec<String>, ClientError> {
     match admin.list_share_groups().await {
         Err(error) if error.is(ErrorReason::FeatureLevelTooLow) => Ok(Vec::new()),
         listed => Ok(listed?.into_iter().map(|queue| queue.group).collect()),
@@ -30,7 +30,7 @@ pub(super) async fn names(admin: &Admin) -> Result<Vec<String>, ClientError> {
 
 impl Queue {
     /// Reads a queue's jobs in these topics.
-    pub(super) async fn export(
+    pub(crate) async fn export(
         admin: &Admin,
         name: &str,
         topics: &BTreeSet<&str>,
@@ -54,14 +54,14 @@ impl Queue {
     }
 
     /// Whether a topic was re-created after the export.
-    pub(super) fn is_outdated(&self, topics: &[v1::TopicMetadata]) -> bool {
+    pub(crate) fn is_outdated(&self, topics: &[v1::TopicMetadata]) -> bool {
         let has_other_id = |(name, id): &(String, Bytes)| {
             topics.iter().any(|topic| topic.name == *name && topic.topic_id != *id)
         };
         self.topic_ids.iter().any(has_other_id)
     }
 
-    pub(super) fn to_entry(&self) -> QueueEntry {
+    pub(crate) fn to_entry(&self) -> QueueEntry {
         let requests = self.export.0.iter().map(|one| STANDARD.encode(one.encode_to_vec()));
         QueueEntry {
             queue: self.name.clone(),
@@ -70,7 +70,7 @@ impl Queue {
         }
     }
 
-    pub(super) fn from_entry(entry: &QueueEntry) -> anyhow::Result<Self> {
+    pub(crate) fn from_entry(entry: &QueueEntry) -> anyhow::Result<Self> {
         let name = entry.queue.clone();
         let decode = |text: &String| {
             anyhow::Ok(Request {
@@ -89,7 +89,7 @@ impl Queue {
     }
 
     /// The offsets that a restore translates.
-    pub(super) fn offsets(&self) -> Vec<(String, u32, u64)> {
+    pub(crate) fn offsets(&self) -> Vec<(String, u32, u64)> {
         let mut offsets = Vec::new();
         self.export.clone().map_offsets(|topic, partition, offset| {
             offsets.push((topic.to_owned(), partition, offset));
@@ -99,7 +99,7 @@ impl Queue {
     }
 
     /// Can be repeated after a failure.
-    pub(super) async fn restore(&self, admin: &Admin) -> Result<(), ClientError> {
+    pub(crate) async fn restore(&self, admin: &Admin) -> Result<(), ClientError> {
         for request in self.export.restore_sequence() {
             admin.restore_share_group(request).await?;
         }

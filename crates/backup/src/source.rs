@@ -20,31 +20,31 @@ const MAX_WAIT_MS: u32 = 500;
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A partition that is copied while it is in use.
-pub(super) trait Log {
+pub(crate) trait Log {
     /// Reads from an offset below the end that this isolation level sees.
     async fn fetch(&self, offset: u64, isolation: v1::IsolationLevel) -> anyhow::Result<Fetched>;
 }
 
 /// The result of a fetch.
 #[derive(Debug)]
-pub(super) enum Fetched {
+pub(crate) enum Fetched {
     /// Whole batches. The first may begin below the offset.
     Batches { batches: Bytes, aborted: Vec<v1::AbortedTransaction>, next_offset: u64 },
     /// The offset is gone: this is where the log starts now.
     StartsAt(u64),
 }
 
-pub(super) struct Source<'a> {
-    pub(super) client: &'a Client,
-    pub(super) topic: &'a v1::TopicMetadata,
-    pub(super) partition: u32,
+pub(crate) struct Source<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) topic: &'a v1::TopicMetadata,
+    pub(crate) partition: u32,
     /// How long a committed offset may be unreadable.
-    pub(super) timeout: Duration,
+    pub(crate) timeout: Duration,
 }
 
 impl Source<'_> {
     /// The log start offset, or the last stable offset.
-    pub(super) async fn offset(&self, position: StartPosition) -> anyhow::Result<u64> {
+    pub(crate) async fn offset(&self, position: StartPosition) -> anyhow::Result<u64> {
         let isolation = IsolationLevel::ReadCommitted;
         Ok(self.client.offset_seen(&self.topic.name, self.partition, position, isolation).await?)
     }

@@ -1,7 +1,7 @@
 //! What an interrupted restore has left in a partition: how many records, and whether they are
 //! the backup's.
 
-use super::error::BackupError;
+use crate::error::BackupError;
 
 use anyhow::Context as _;
 use ottla_client::{Client, ClientError, Record, StartPosition, v1::ErrorReason};
@@ -16,11 +16,11 @@ const FETCH_BYTES: u32 = 1024 * 1024;
 const COMMIT_WAIT: Duration = Duration::from_millis(500);
 
 /// The records that a partition already has, from offset 0 on.
-pub(super) struct There {
+pub(crate) struct There {
     client: Client,
     topic: String,
     partition: u32,
-    pub(super) end: u64,
+    pub(crate) end: u64,
     /// Records read back and not yet compared.
     read: VecDeque<Record>,
 }
@@ -28,7 +28,7 @@ pub(super) struct There {
 impl There {
     /// Waits until everything written is committed: the records that an interrupted restore
     /// sent last may be on their leader only.
-    pub(super) async fn look(
+    pub(crate) async fn look(
         client: &Client,
         topic: &str,
         partition: u32,
@@ -53,13 +53,13 @@ impl There {
 
     /// Below this offset every record was acknowledged at its right place. The first attempt
     /// may not have known the fate of later ones.
-    pub(super) fn trusted(&self) -> u64 {
+    pub(crate) fn trusted(&self) -> u64 {
         self.end.saturating_sub(MAX_UNKNOWN as u64)
     }
 
     /// Checks that the partition has this record of the backup at this offset. To be called
     /// with one offset after the other.
-    pub(super) async fn prove(&mut self, offset: u64, record: &Record) -> anyhow::Result<()> {
+    pub(crate) async fn prove(&mut self, offset: u64, record: &Record) -> anyhow::Result<()> {
         if self.read.is_empty() {
             let (topic, partition) = (&self.topic, self.partition);
             let fetched =
@@ -95,4 +95,4 @@ async fn settled_end(
 
 /// Records of one partition that are sent and not yet acknowledged, at most. It is more than
 /// the producer's buffer can hold, unless records are tiny.
-pub(super) const MAX_UNKNOWN: usize = 64 * 1024;
+pub(crate) const MAX_UNKNOWN: usize = 64 * 1024;

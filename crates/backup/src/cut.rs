@@ -1,8 +1,9 @@
 //! The cut: the topics, group offsets and high watermarks at which a backup ends.
 
-use super::barrier::without_commits;
-use super::manifest::{GroupEntry, OffsetEntry};
-use super::{Selection, queues};
+use crate::barrier::without_commits;
+use crate::manifest::{GroupEntry, OffsetEntry};
+use crate::queues;
+use crate::selection::Selection;
 use anyhow::Context as _;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -18,20 +19,20 @@ const CONCURRENT_REQUESTS: usize = 64;
 
 const MIN_BACKOFF: Duration = Duration::from_millis(100);
 
-pub(super) struct Cut {
-    pub(super) topics: Vec<v1::TopicMetadata>,
+pub(crate) struct Cut {
+    pub(crate) topics: Vec<v1::TopicMetadata>,
     /// In the order of [`partitions`].
-    pub(super) high_watermarks: Vec<u64>,
-    pub(super) groups: Vec<GroupEntry>,
+    pub(crate) high_watermarks: Vec<u64>,
+    pub(crate) groups: Vec<GroupEntry>,
     /// Whether the selection leaves out any topic or group.
-    pub(super) is_partial: bool,
+    pub(crate) is_partial: bool,
     /// Why commits were not paused, so that the cut may split transactions.
-    pub(super) not_paused: Option<&'static str>,
+    pub(crate) not_paused: Option<&'static str>,
 }
 
 impl Cut {
     /// Takes a cut that splits no transaction, if the cluster lets this client pause commits.
-    pub(super) async fn take(
+    pub(crate) async fn take(
         client: &Client,
         selection: &Selection,
         timeout: Duration,
@@ -63,7 +64,7 @@ impl Cut {
 
     /// Reads the group offsets first, so that the records they follow, and the output written
     /// before they were committed, are below the high watermarks.
-    pub(super) async fn read(
+    pub(crate) async fn read(
         client: &Client,
         selection: &Selection,
         not_paused: Option<&'static str>,
@@ -94,18 +95,28 @@ impl Cut {
 }
 
 /// The selected topics, and whether there are others.
-pub(super) async fn topics(
+pub(crate) async fn topics(
     admin: &Admin,
     selection: &Selection,
 ) -> anyhow::Result<(Vec<v1::TopicMetadata>, bool)> {
-    let listed = admin.list_topics().await?.into_iter().map(|topic| topic.name);
-    let names: Vec<String> = listed.filter(|name| !is_internal_topic(name)).collect();
-    let selected = selection.topics(names.iter().map(String::as_str))?;
+    let listed = admin.list_topics().await?;
+    let names =
+        Vec::from_iter(listed.iter().map(|it| &*it.name).filter(|name| !is_internal_topic(name)));
+    let selected = selection.topics(names.iter().copied())?;
+    // A backup without the topic could replace the one that is being restored.
+    if let Some(topic) =
+        listed.iter().find(|it| it.restore.is_some() && selected.contains(&&*it.name))
+    {
+        anyhow::bail!(
+            "topic {} is being restored: finish that, or select the other topics with --topic",
+            topic.name
+        );
+    }
     let described = concurrently(selected.iter().map(|name| admin.describe_topic(name))).await?;
     Ok((described.into_iter().map(|one| one.topic).collect(), selected.len() < names.len()))
 }
 
-pub(super) fn partitions(
+pub(crate) fn partitions(
     topics: &[v1::TopicMetadata],
 ) -> impl Iterator<Item = (&v1::TopicMetadata, u32)> {
     topics.iter().flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one.partition)))

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use ottla_client::v1;
-use ottla_node::inspect::{BatchHeader, TxnOutcome, decode_marker};
+use ottla_commitlog::format::{BatchHeader, TxnOutcome, decode_marker};
 use std::collections::BTreeMap;
 
 #[derive(Debug, Default)]
-pub(super) struct Uncommitted {
+pub(crate) struct Uncommitted {
     /// The first offset, by producer id.
     open: BTreeMap<i64, u64>,
     /// The last offset, by producer id and first offset.
@@ -15,14 +15,14 @@ pub(super) struct Uncommitted {
 
 impl Uncommitted {
     /// From the list in a read-committed fetch response.
-    pub(super) fn listed(aborted: &[v1::AbortedTransaction]) -> Self {
+    pub(crate) fn listed(aborted: &[v1::AbortedTransaction]) -> Self {
         let ranges =
             aborted.iter().map(|one| ((one.producer_id, one.first_offset), one.last_offset));
         Self { open: BTreeMap::new(), aborted: ranges.collect() }
     }
 
     /// Adds the next batch of the log.
-    pub(super) fn observe(&mut self, header: &BatchHeader, batch: &Bytes) -> anyhow::Result<()> {
+    pub(crate) fn observe(&mut self, header: &BatchHeader, batch: &Bytes) -> anyhow::Result<()> {
         if header.is_placeholder() || !header.is_transactional() {
             return Ok(());
         }
@@ -36,7 +36,7 @@ impl Uncommitted {
         Ok(())
     }
 
-    pub(super) fn contains(&self, header: &BatchHeader) -> bool {
+    pub(crate) fn contains(&self, header: &BatchHeader) -> bool {
         let (producer, offset) = (header.producer_id, header.base_offset);
         let is_open = self.open.get(&producer).is_some_and(|first| *first <= offset);
         let latest = self.aborted.range((producer, 0)..=(producer, offset)).next_back();

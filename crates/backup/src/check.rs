@@ -1,36 +1,42 @@
 //! Reads every byte of a backup's files and compares it with the manifest.
 
-use super::batches::BatchReader;
-use super::error::Damage;
-use super::manifest::{FileEntry, PartitionEntry, TopicEntry, partition_dir};
-use super::mapping::{Mapping, has_records};
-use ottla_cli::progress::Progress;
+use crate::batches::BatchReader;
+use crate::error::Damage;
+use crate::manifest::{FileEntry, PartitionEntry, TopicEntry, partition_dir};
+use crate::mapping::{Mapping, has_records};
+use crate::progress::Progress;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 /// Where the groups' offsets go in the restored partitions.
 #[derive(Default)]
-pub(super) struct Checked {
-    pub(super) damages: Vec<Damage>,
-    pub(super) has_transactions: bool,
+pub(crate) struct Checked {
+    pub(crate) damages: Vec<Damage>,
+    pub(crate) has_transactions: bool,
     /// By topic and partition.
     mappings: BTreeMap<(String, u32), Mapping>,
 }
 
 impl Checked {
     /// The offset of a group in the restored partition.
-    pub(super) fn offset(&self, topic: &str, partition: u32, offset: u64) -> Option<u64> {
+    pub(crate) fn offset(&self, topic: &str, partition: u32, offset: u64) -> Option<u64> {
         self.mappings.get(&(topic.to_owned(), partition))?.get(offset)
     }
 }
 
+/// Returns the first damage in each partition. Blocks on the disk.
+pub fn verify(dir: &Path, topics: &[TopicEntry], progress: &dyn Progress) -> Vec<Damage> {
+    check(dir, [], topics, progress).damages
+}
+
 /// Checks the files of these topics, and maps these offsets. Blocks on the disk.
-pub(super) fn check(
+pub(crate) fn check(
     dir: &Path,
     offsets: impl IntoIterator<Item = (String, u32, u64)>,
     topics: &[TopicEntry],
-    progress: &Progress,
+    progress: &dyn Progress,
 ) -> Checked {
+    progress.start(Some(topics.iter().map(TopicEntry::bytes).sum()));
     let mut checked = Checked::default();
     let mut wanted: BTreeMap<(String, u32), Vec<u64>> = BTreeMap::new();
     for (topic, partition, offset) in offsets {
@@ -54,6 +60,7 @@ pub(super) fn check(
             checked.mappings.insert((topic.name.clone(), entry.partition), pass.mapping);
         }
     }
+    progress.end();
     checked
 }
 
@@ -65,7 +72,7 @@ struct Pass<'a> {
     has_transactions: bool,
     /// Records at lower offsets would be out of order.
     next_offset: u64,
-    progress: &'a Progress,
+    progress: &'a dyn Progress,
 }
 
 impl Pass<'_> {
@@ -107,10 +114,9 @@ impl Pass<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backup::batches::tests::{batch, placeholder, written};
-    use crate::backup::manifest::Manifest;
-    use crate::backup::manifest::{file_name, tests::manifest};
-    use ottla_cli::progress::Unit;
+    use crate::batches::tests::{batch, placeholder, written};
+    use crate::manifest::Manifest;
+    use crate::manifest::{file_name, tests::manifest};
     use std::fs;
 
     fn backup(dir: &Path) -> Manifest {
@@ -134,7 +140,7 @@ mod tests {
     }
 
     fn checked(dir: &Path, manifest: &Manifest) -> Checked {
-        let progress = Progress::new(Unit::Bytes, None, false);
+        let progress = crate::Silent;
         let offsets = manifest.groups.iter().flat_map(|group| &group.offsets);
         check(
             dir,

@@ -3,7 +3,7 @@
 //!
 //! Its format is in docs/formats.md.
 
-use super::error::BackupError;
+use crate::error::BackupError;
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -14,10 +14,10 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 /// The format of a backup without queues, which earlier releases can restore.
-pub(super) const FORMAT: u32 = 1;
+pub(crate) const FORMAT: u32 = 1;
 
-pub(super) const FORMAT_WITH_QUEUES: u32 = 2;
-pub(super) const FORMAT_WITH_ACCESS: u32 = 3;
+pub(crate) const FORMAT_WITH_QUEUES: u32 = 2;
+pub(crate) const FORMAT_WITH_ACCESS: u32 = 3;
 
 const NAME: &str = "manifest.json";
 
@@ -26,118 +26,114 @@ const MAX_BYTES: u64 = 1024 * 1024 * 1024;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Manifest {
-    pub(super) format: u32,
+pub struct Manifest {
+    pub format: u32,
     /// When the backup was begun, in UTC.
-    pub(super) created_at: String,
-    pub(super) ottla_version: String,
-    pub(super) cluster_id: String,
+    pub created_at: String,
+    pub ottla_version: String,
+    pub cluster_id: String,
     /// Options set on the cluster: defaults of its nodes and topics.
-    pub(super) cluster_options: BTreeMap<String, String>,
-    pub(super) topics: Vec<TopicEntry>,
-    pub(super) groups: Vec<GroupEntry>,
+    pub cluster_options: BTreeMap<String, String>,
+    pub topics: Vec<TopicEntry>,
+    pub groups: Vec<GroupEntry>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) queues: Vec<QueueEntry>,
+    pub queues: Vec<QueueEntry>,
     /// Users and ACLs as the cluster exports them, in base64.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) access: Option<Vec<String>>,
+    pub access: Option<Vec<String>>,
     /// Of this file with an empty string in this place.
-    pub(super) sha256: String,
+    pub sha256: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct TopicEntry {
-    pub(super) name: String,
+pub struct TopicEntry {
+    pub name: String,
     /// The old id; a restored topic gets a new one.
-    pub(super) topic_id: String,
-    pub(super) replication_factor: u32,
+    pub topic_id: String,
+    pub replication_factor: u32,
     /// Options set on the topic.
-    pub(super) options: BTreeMap<String, String>,
+    pub options: BTreeMap<String, String>,
     /// By number from 0.
-    pub(super) partitions: Vec<PartitionEntry>,
+    pub partitions: Vec<PartitionEntry>,
     /// The name that it was backed up under, if it is restored under another.
     #[serde(skip)]
-    pub(super) was: Option<String>,
+    pub was: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct PartitionEntry {
-    pub(super) partition: u32,
+pub struct PartitionEntry {
+    pub partition: u32,
     /// The range of offsets whose records count, without `until`.
-    pub(super) from: u64,
-    pub(super) until: u64,
-    pub(super) records: u64,
+    pub from: u64,
+    pub until: u64,
+    pub records: u64,
     /// The largest timestamp of any record, in milliseconds since the Unix epoch.
-    pub(super) newest_timestamp_ms: Option<i64>,
+    pub newest_timestamp_ms: Option<i64>,
     /// By offset.
-    pub(super) files: Vec<FileEntry>,
+    pub files: Vec<FileEntry>,
 }
 
 /// A file of whole batches, with the contents and the name of a segment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct FileEntry {
+pub struct FileEntry {
     /// The first batch's offset, which is in the file's name.
-    pub(super) base_offset: u64,
-    pub(super) bytes: u64,
-    pub(super) sha256: String,
+    pub base_offset: u64,
+    pub bytes: u64,
+    pub sha256: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct GroupEntry {
-    pub(super) group: String,
-    pub(super) offsets: Vec<OffsetEntry>,
+pub struct GroupEntry {
+    pub group: String,
+    pub offsets: Vec<OffsetEntry>,
 }
 
 /// A group's offset in the old cluster. A restore changes it to that of the same record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct OffsetEntry {
-    pub(super) topic: String,
-    pub(super) partition: u32,
-    pub(super) offset: u64,
-    pub(super) metadata: String,
+pub struct OffsetEntry {
+    pub topic: String,
+    pub partition: u32,
+    pub offset: u64,
+    pub metadata: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct QueueEntry {
-    pub(super) queue: String,
+pub struct QueueEntry {
+    pub queue: String,
     /// The push itself is not stored, because nodes never return its secrets.
-    pub(super) has_push: bool,
+    pub has_push: bool,
     /// `RestoreShareGroupRequest` messages with the old offsets, in base64.
-    pub(super) requests: Vec<String>,
+    pub requests: Vec<String>,
 }
 
 impl TopicEntry {
     /// The name under which its files are.
-    pub(super) fn folder(&self) -> &str {
+    pub(crate) fn folder(&self) -> &str {
         self.was.as_deref().unwrap_or(&self.name)
     }
 
-    pub(super) fn records(&self) -> u64 {
+    pub fn records(&self) -> u64 {
         self.partitions.iter().map(|partition| partition.records).sum()
     }
 
-    pub(super) fn bytes(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         self.partitions.iter().map(PartitionEntry::bytes).sum()
     }
 }
 
 impl PartitionEntry {
-    pub(super) fn bytes(&self) -> u64 {
+    pub fn bytes(&self) -> u64 {
         self.files.iter().map(|file| file.bytes).sum()
     }
 }
 
 impl Manifest {
-    pub(super) fn bytes(&self) -> u64 {
-        self.topics.iter().map(TopicEntry::bytes).sum()
-    }
-
     /// As text, with its checksum.
     fn sealed(&self) -> serde_json::Result<String> {
         let mut sealed = Self { sha256: String::new(), ..self.clone() };
@@ -146,7 +142,7 @@ impl Manifest {
     }
 
     /// Completes the backup in `dir`, and syncs it.
-    pub(super) fn save(&self, dir: &Path) -> anyhow::Result<()> {
+    pub(crate) fn save(&self, dir: &Path) -> anyhow::Result<()> {
         let path = dir.join(NAME);
         let writing = || format!("writing {}", path.display());
         let text = self.sealed().with_context(writing)?;
@@ -164,7 +160,7 @@ impl Manifest {
         write().with_context(writing)
     }
 
-    pub(super) fn load(dir: &Path) -> anyhow::Result<Self> {
+    pub fn load(dir: &Path) -> anyhow::Result<Self> {
         let path = dir.join(NAME);
         let text = match read(&path) {
             Err(error) if error.kind() == ErrorKind::NotFound => {
@@ -219,28 +215,28 @@ fn is_name(topic: &str) -> bool {
     !topic.is_empty() && topic.chars().all(is_plain) && ![".", ".."].contains(&topic)
 }
 
-pub(super) fn topic_dir(dir: &Path, topic: &str) -> PathBuf {
+pub(crate) fn topic_dir(dir: &Path, topic: &str) -> PathBuf {
     dir.join("topics").join(topic)
 }
 
-pub(super) fn partition_dir(dir: &Path, topic: &str, partition: u32) -> PathBuf {
+pub(crate) fn partition_dir(dir: &Path, topic: &str, partition: u32) -> PathBuf {
     topic_dir(dir, topic).join(partition.to_string())
 }
 
 /// Named like a segment, so that `ottla log dump` reads it.
-pub(super) fn file_name(base_offset: u64) -> String {
+pub(crate) fn file_name(base_offset: u64) -> String {
     format!("{base_offset:020}.log")
 }
 
-pub(super) fn hex(digest: &[u8]) -> String {
+pub(crate) fn hex(digest: &[u8]) -> String {
     digest.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+pub(crate) mod tests {
     use super::*;
 
-    pub(in super::super) fn manifest(topics: Vec<TopicEntry>) -> Manifest {
+    pub(crate) fn manifest(topics: Vec<TopicEntry>) -> Manifest {
         Manifest {
             format: FORMAT,
             created_at: "2026-01-31T12:00:00.000Z".to_owned(),

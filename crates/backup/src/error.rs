@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 /// What stands in the way, and what was expected instead.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum BackupError {
+pub(crate) enum BackupError {
     #[error(
         "{} is not empty: a backup requires a new or empty directory", .0.display()
     )]
@@ -30,6 +30,14 @@ pub(super) enum BackupError {
          or select other topics with --topic", .0.join(", ")
     )]
     TopicsExist(Vec<String>),
+
+    #[error("another command has deleted topic {0}, or ended its restore")]
+    Superseded(String),
+
+    #[error(
+        "topic {topic} belongs to an unfinished restore from {origin}. Resume that restore, or delete the topic"
+    )]
+    OtherSource { topic: String, origin: String },
 
     #[error(
         "these groups have active members: {}. Stop the members, or select other groups with \
@@ -81,8 +89,8 @@ pub(super) enum BackupError {
 /// A place in a backup's files that has changed since it was written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{} byte {position}: {reason}", .path.display())]
-pub(super) struct Damage {
-    pub(super) path: PathBuf,
-    pub(super) position: u64,
-    pub(super) reason: String,
+pub struct Damage {
+    pub path: PathBuf,
+    pub position: u64,
+    pub reason: String,
 }

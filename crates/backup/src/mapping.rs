@@ -4,13 +4,13 @@
 //! and deleted records left. So an offset becomes the number of records before it, and a group
 //! reads the same record next.
 
-use bytes::Bytes;
-use ottla_node::inspect::{BatchHeader, decode_records};
+use bytes::{BufMut as _, Bytes, BytesMut};
+use ottla_commitlog::format::{BatchHeader, FormatError, Record, decode_records, encode_kept};
 use std::collections::BTreeSet;
 
 /// The new offsets of those that were asked for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Mapping {
+pub(crate) struct Mapping {
     /// Records below it are not restored.
     from: u64,
     /// The old offsets, sorted.
@@ -21,13 +21,13 @@ pub(super) struct Mapping {
 }
 
 impl Mapping {
-    pub(super) fn new(from: u64, offsets: impl IntoIterator<Item = u64>) -> Self {
+    pub(crate) fn new(from: u64, offsets: impl IntoIterator<Item = u64>) -> Self {
         let offsets = BTreeSet::from_iter(offsets).into_iter().collect();
         Self { from, offsets, ..Self::default() }
     }
 
     /// Adds the next batch of the partition. Returns how many of its records count.
-    pub(super) fn pass(&mut self, header: &BatchHeader, batch: &Bytes) -> Result<u64, String> {
+    pub(crate) fn pass(&mut self, header: &BatchHeader, batch: &Bytes) -> Result<u64, String> {
         let pending = &self.offsets[self.mapped.len()..];
         let passed = &pending[..pending.partition_point(|offset| *offset < header.next_offset())];
         let mut present = Vec::new();
@@ -44,7 +44,7 @@ impl Mapping {
         Ok(records)
     }
 
-    pub(super) fn get(&self, offset: u64) -> Option<u64> {
+    pub(crate) fn get(&self, offset: u64) -> Option<u64> {
         let index = self.offsets.binary_search(&offset).ok()?;
         Some(self.mapped.get(index).copied().unwrap_or(self.records))
     }
@@ -52,7 +52,7 @@ impl Mapping {
 
 /// How many records of a batch have offsets of at least `from`. Decodes the batch only if it has
 /// gaps and `from` is inside it.
-pub(super) fn records_from(header: &BatchHeader, batch: &Bytes, from: u64) -> Result<u64, String> {
+pub(crate) fn records_from(header: &BatchHeader, batch: &Bytes, from: u64) -> Result<u64, String> {
     let (first, end) = (header.base_offset.max(from), header.next_offset());
     if !has_records(header) || first >= end {
         return Ok(0);
@@ -73,15 +73,57 @@ pub(super) fn records_from(header: &BatchHeader, batch: &Bytes, from: u64) -> Re
     Ok(count)
 }
 
+/// Appends a batch's records from offset `from` on, with consecutive offsets that start at `next`.
+/// Returns the offset after them.
+pub(crate) fn renumber(
+    (header, batch): (&BatchHeader, &Bytes),
+    from: u64,
+    next: u64,
+    out: &mut BytesMut,
+) -> Result<u64, FormatError> {
+    let count = u64::from(header.record_count);
+    if header.base_offset >= from && count == header.next_offset() - header.base_offset {
+        // The CRC does not cover the base offset.
+        out.put_u64(next);
+        out.put_slice(&batch[size_of::<u64>()..]);
+        return Ok(next + count);
+    }
+    let mut records = decode_records(batch).collect::<Result<Vec<_>, _>>()?;
+    records.retain(|it| it.offset >= from);
+    records.iter_mut().zip(next..).for_each(|(record, offset)| record.offset = offset);
+    encode(header, &records, out)?;
+    Ok(next + records.len() as u64)
+}
+
+fn encode(
+    original: &BatchHeader,
+    records: &[Record],
+    out: &mut BytesMut,
+) -> Result<(), FormatError> {
+    let Some(first) = records.first() else { return Ok(()) };
+    let header = BatchHeader {
+        base_offset: first.offset,
+        last_offset_delta: records.len() as u32 - 1,
+        ..*original
+    };
+    match encode_kept(&header, records, None) {
+        // The producer may have compressed better.
+        Err(FormatError::TooLarge { .. }) if records.len() > 1 => {
+            records.chunks(records.len() / 2).try_for_each(|half| encode(original, half, out))
+        }
+        encoded => encoded.map(|it| out.put(it)),
+    }
+}
+
 /// Whether it has records of a producer, and not only control records or a placeholder.
-pub(super) fn has_records(header: &BatchHeader) -> bool {
+pub(crate) fn has_records(header: &BatchHeader) -> bool {
     !header.is_placeholder() && !header.is_control()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backup::batches::tests::{batch, placeholder};
+    use crate::batches::tests::{batch, placeholder};
 
     fn map(from: u64, batches: &[Bytes], wanted: &[u64]) -> Vec<u64> {
         let mut mapping = Mapping::new(from, wanted.iter().copied());

@@ -5,7 +5,7 @@
 //!
 //! Not its job: whether the cluster still matches it (`target`).
 
-use super::error::BackupError;
+use crate::error::BackupError;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions};
@@ -14,16 +14,16 @@ use std::path::{Path, PathBuf};
 
 /// Which restore this is: the journal is not used for another one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Purpose {
+pub(crate) struct Purpose {
     /// The checksum of the manifest.
-    pub(super) backup: String,
+    pub(crate) backup: String,
     /// The options that decide what is restored, and how.
-    pub(super) asked: String,
+    pub(crate) asked: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Line {
+pub(crate) enum Line {
     /// Topics that did not exist are being created.
     Begun(Purpose),
     /// All topics exist, by name and id, and are being filled.
@@ -38,18 +38,18 @@ pub(super) enum Line {
 
 /// What the journal says of an interrupted restore.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Known {
-    pub(super) purpose: Option<Purpose>,
+pub(crate) struct Known {
+    pub(crate) purpose: Option<Purpose>,
     /// Ids by name; `None` while they were being created.
-    pub(super) topics: Option<BTreeMap<String, String>>,
-    pub(super) filled: bool,
-    pub(super) groups: BTreeSet<String>,
-    pub(super) queues: BTreeSet<String>,
+    pub(crate) topics: Option<BTreeMap<String, String>>,
+    pub(crate) filled: bool,
+    pub(crate) groups: BTreeSet<String>,
+    pub(crate) queues: BTreeSet<String>,
 }
 
 impl Known {
     /// Reads a journal, if there is one.
-    pub(super) fn load(path: &Path) -> Result<Self, BackupError> {
+    pub(crate) fn load(path: &Path) -> Result<Self, BackupError> {
         let text = match fs::read_to_string(path) {
             Err(error) if error.kind() == ErrorKind::NotFound => String::new(),
             read => read.map_err(|error| BackupError::Journal { path: path.to_owned(), error })?,
@@ -77,14 +77,14 @@ impl Known {
 }
 
 /// A journal open for writing.
-pub(super) struct Journal {
+pub(crate) struct Journal {
     path: PathBuf,
     file: File,
 }
 
 impl Journal {
     /// Continues a journal, or begins one. Fails if another process has it open.
-    pub(super) fn open(path: &Path) -> Result<Self, BackupError> {
+    pub(crate) fn open(path: &Path) -> Result<Self, BackupError> {
         let open = || -> io::Result<File> {
             let file = OpenOptions::new().create(true).append(true).open(path)?;
             file.try_lock()?;
@@ -97,7 +97,7 @@ impl Journal {
         }
     }
 
-    pub(super) fn note(&mut self, line: &Line) -> anyhow::Result<()> {
+    pub(crate) fn note(&mut self, line: &Line) -> anyhow::Result<()> {
         let text = serde_json::to_string(line)? + "\n";
         let written = self.file.write_all(text.as_bytes()).and_then(|()| self.file.sync_all());
         let path = &self.path;
@@ -105,7 +105,7 @@ impl Journal {
     }
 
     /// The restore is complete: removes the journal.
-    pub(super) fn end(self) -> anyhow::Result<()> {
+    pub(crate) fn end(self) -> anyhow::Result<()> {
         Ok(fs::remove_file(&self.path)?)
     }
 }

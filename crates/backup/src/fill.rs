@@ -5,56 +5,49 @@
 //! leaders may change. Each must get the offset that the groups' new offsets were computed
 //! for.
 
-use super::batches::{BatchReader, ReadBatch};
-use super::error::{BackupError, Damage};
-use super::manifest::{FileEntry, PartitionEntry, TopicEntry, partition_dir};
-use super::mapping::{has_records, records_from};
-use super::there::There;
-use crate::backup::there::MAX_UNKNOWN;
+use crate::batches::PartitionReader;
+use crate::error::BackupError;
+use crate::manifest::{PartitionEntry, TopicEntry, partition_dir};
+use crate::mapping::{has_records, records_from};
+use crate::progress::Progress;
+use crate::there::MAX_UNKNOWN;
+use crate::there::There;
 use anyhow::Context as _;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use ottla_cli::progress::Progress;
 use ottla_client::{
     Client, Compression, Delivery, Producer, ProducerOptions, ProducerRecord, TopicProducer,
 };
-use ottla_node::inspect::{BatchHeader, Record, decode_records};
-use ottla_proto::STANDARD_BATCH_BYTES;
+use ottla_commitlog::format::{BatchHeader, Record, decode_records};
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::runtime::Handle;
-use tokio::sync::mpsc::{Receiver, channel};
-use tokio::task::spawn_blocking;
 
 /// Partitions filled at once.
-pub(super) const PARTITIONS_AT_ONCE: usize = 8;
+pub(crate) const PARTITIONS_AT_ONCE: usize = 8;
 
 /// Shortest delivery timeout. It starts when a record is queued behind the producer's 32 MiB,
 /// which take this long at a tenth of a megabyte a second. Also, minutes without a leader
 /// should not end a restore that takes hours.
 const MIN_DELIVERY_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Batches of a partition that are read ahead.
-const READ_AHEAD: usize = 4;
-
 /// What is needed to fill partitions.
 #[derive(Clone)]
-pub(super) struct Filler {
-    pub(super) dir: PathBuf,
-    pub(super) client: Client,
+pub(crate) struct Filler {
+    pub(crate) dir: PathBuf,
+    pub(crate) client: Client,
     /// Longest wait for one record to be written, if that is more than the least.
-    pub(super) timeout: Duration,
-    pub(super) progress: Arc<Progress>,
+    pub(crate) timeout: Duration,
+    pub(crate) progress: Arc<dyn Progress>,
     /// One for each codec.
-    pub(super) producers: Arc<Mutex<HashMap<Compression, Producer>>>,
+    pub(crate) producers: Arc<Mutex<HashMap<Compression, Producer>>>,
 }
 
 impl Filler {
-    pub(super) async fn fill(&self, topics: &[TopicEntry]) -> anyhow::Result<()> {
+    pub(crate) async fn fill(&self, topics: &[TopicEntry]) -> anyhow::Result<()> {
         let partitions =
             topics.iter().flat_map(|topic| topic.partitions.iter().map(move |p| (topic, p)));
         let fill = |(topic, entry): (&TopicEntry, &PartitionEntry)| {
@@ -92,18 +85,21 @@ impl Filler {
             unknown: VecDeque::new(),
             producer: None,
         };
-        let mut batches = read_ahead(dir, entry.files.clone());
-        while let Some(batch) = batches.recv().await {
-            let (header, batch) = batch?;
-            if has_records(&header) {
-                sender.batch(&header, &batch).await?;
+        let mut rest = Some(PartitionReader::new(dir, &entry.files));
+        while let Some(reader) = rest {
+            let batches;
+            (batches, rest) = reader.read().await?;
+            for (header, batch) in batches {
+                if has_records(&header) {
+                    sender.batch(&header, &batch).await?;
+                }
+                self.progress.add(batch.len() as u64);
             }
-            self.progress.add(batch.len() as u64);
         }
         sender.settle_all().await
     }
 
-    fn patience(&self) -> Duration {
+    pub(crate) fn patience(&self) -> Duration {
         self.timeout.max(MIN_DELIVERY_TIMEOUT)
     }
 
@@ -116,40 +112,6 @@ impl Filler {
         let mut producers = self.producers.lock();
         producers.entry(compression).or_insert_with(|| Producer::new(&self.client, options)).clone()
     }
-}
-
-/// Reads the batches of a partition's files on a thread that may block on the disk. Finds
-/// damage that came after the files were checked.
-pub(super) fn read_ahead(
-    dir: PathBuf,
-    files: Vec<FileEntry>,
-) -> Receiver<Result<ReadBatch, Damage>> {
-    let (sender, batches) = channel(READ_AHEAD);
-    spawn_blocking(move || {
-        let send = |batch| sender.blocking_send(batch).is_ok();
-        let read = || -> Result<(), Damage> {
-            for file in &files {
-                let mut reader = BatchReader::open(&dir, file)?;
-                while let Some(batch) = reader.next()? {
-                    let is_large = batch.1.len() > STANDARD_BATCH_BYTES;
-                    if !send(Ok(batch)) {
-                        // The receiver has stopped.
-                        return Ok(());
-                    }
-                    if is_large {
-                        // Wait until the queue is empty, so that it holds at most one large batch.
-                        drop(Handle::current().block_on(sender.reserve_many(READ_AHEAD)));
-                    }
-                }
-                reader.check_end(file)?;
-            }
-            Ok(())
-        };
-        if let Err(damage) = read() {
-            send(Err(damage));
-        }
-    });
-    batches
 }
 
 /// Sends one partition's records in order.
