@@ -511,7 +511,8 @@ def test_sorts_topics(browser: Browser, cluster: DevCluster) -> None:
     expected = {"GetClusterInfo", "ListTopics", "GetMetadata", "DescribeLogs"}
     assert set(browser.requested_methods()) <= expected
     browser.fill("Filter topics", "a.mails")
-    browser.until("the size", lambda: re.search(r" \d+ [\d.]+ k?B$", browser.row("a.mails")))
+    figures = r" \d+ [\d.]+ k?B \d+ writable$"
+    browser.until("the size, rate and state", lambda: re.search(figures, browser.row("a.mails")))
     browser.check("topics")
 
 
