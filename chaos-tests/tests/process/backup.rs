@@ -387,7 +387,7 @@ async fn committed(client: &Client) -> anyhow::Result<u64> {
     Ok(futures::future::try_join_all(ends).await?.iter().sum())
 }
 
-/// A restore continues where it was killed, also if a replica was frozen.
+/// A restore continues where it was killed, even if a replica was frozen.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "minutes: .ci/long faults"]
 async fn a_restore_that_is_killed_goes_on() -> anyhow::Result<()> {

@@ -29,7 +29,7 @@ Examples:
   ottla cluster check
   ottla cluster check --timeout 10s --format json")]
 pub(crate) struct Check {
-    /// Fail also if no Kafka port at all is reachable. By default that is only a warning, because
+    /// Fail if none of the Kafka ports is reachable. By default that is only a warning, because
     /// this machine may not be meant to reach them.
     #[arg(long)]
     require_kafka: bool,
