@@ -2,6 +2,7 @@
 
 use crate::network::in_a_world;
 use crate::plain::{ottla, succeeded};
+use crate::tiering::files;
 use crate::workload::{Load, TOPIC, WINDOW};
 use anyhow::ensure;
 use ottla_chaos::process::{Cluster, wait_until};
@@ -71,14 +72,19 @@ async fn new_nodes_fill_and_dead_ones_are_replaced() -> anyhow::Result<()> {
     load.finish(cluster).await.map(drop)
 }
 
+/// Returns the node with its only replica.
+async fn create_20_mb_topic(cluster: &Cluster) -> anyhow::Result<u64> {
+    run(cluster, "topic create t --replication-factor 1")?;
+    let lines = format!("{}\n", "x".repeat(100_000)).repeat(200);
+    succeeded(ottla(cluster, &["produce", "t", "--compression", "none"], lines.as_bytes())?)?;
+    cluster.leader("t", 0).await
+}
+
 #[test]
 fn a_change_of_replication_factor_waits_for_space_and_survives_a_restart() -> anyhow::Result<()> {
     in_a_world(async |world| {
         let mut cluster = Cluster::start_in(&world, 3, "").await?;
-        run(&cluster, "topic create t --replication-factor 1")?;
-        let lines = format!("{}\n", "x".repeat(100_000)).repeat(200);
-        succeeded(ottla(&cluster, &["produce", "t", "--compression", "none"], lines.as_bytes())?)?;
-        let target = cluster.leader("t", 0).await? % 3 + 1;
+        let target = create_20_mb_topic(&cluster).await? % 3 + 1;
 
         // Copies leave a tenth of the disk free, which is about 100 MiB.
         let alter = "topic alter t --replication-factor 3";
@@ -103,6 +109,27 @@ fn a_change_of_replication_factor_waits_for_space_and_survives_a_restart() -> an
         (1..=3).try_for_each(|id| cluster.node(id).kill())?;
         cluster.node(target).disk()?.free()?;
         (1..=3).try_for_each(|id| cluster.node(id).start())?;
+        until(&cluster, "t", |all| all[0].isr.len() == 3).await
+    })
+}
+
+/// The controller does not cancel a person's move, so only the receiver protects its disk.
+#[test]
+fn a_manual_move_pauses_on_a_nearly_full_disk() -> anyhow::Result<()> {
+    in_a_world(async |world| {
+        let mut cluster = Cluster::start_in(&world, 3, "").await?;
+        let target = create_20_mb_topic(&cluster).await? % 3 + 1;
+        run(&cluster, "cluster config --set reassignment_bytes_per_second=64KiB")?;
+        run(&cluster, "topic reassign t --partition 0 --replicas 1,2,3")?;
+        cluster.node(target).disk()?.leave(80 * MIB)?;
+        until_prints(&cluster, "cluster health", "moves are blocked").await?;
+
+        run(&cluster, "cluster config --unset reassignment_bytes_per_second")?;
+        until(&cluster, "t", |all| all[0].isr.len() > 1).await?;
+        let segments = files(&cluster.node(target).data_dir().join("partitions"), ".log");
+        let copied: u64 = segments.iter().flat_map(std::fs::metadata).map(|it| it.len()).sum();
+        assert!(!segments.is_empty() && copied < 10 * MIB, "{copied}");
+        cluster.node(target).disk()?.free()?;
         until(&cluster, "t", |all| all[0].isr.len() == 3).await
     })
 }

@@ -2,6 +2,7 @@
 
 mod combinations;
 mod deleted;
+mod full_disk;
 mod recovery;
 mod recovery_point;
 mod restore;
