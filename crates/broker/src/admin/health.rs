@@ -16,20 +16,29 @@ impl Operation for v1::GetClusterHealthRequest {
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let (broker, metadata) = (call.broker, &call.broker.metadata);
+        let started = Instant::now();
         let image = metadata.current_image(call.deadline).await?;
+        let is_short_of_time = call.deadline - Instant::now() < started.elapsed();
         let deadline = call.deadline.min(Instant::now() + QUORUM_TIMEOUT + metadata.slack());
         let mut reports = Vec::new();
         for node in image.brokers.values() {
             reports.push(report_of(Call { deadline, ..call }, node));
         }
-        let described = metadata.administer(v1::DescribeQuorumRequest {}, deadline);
+        // A majority has just confirmed a controller, so a slow response does not mean that there is none.
+        let described = metadata.administer(v1::DescribeQuorumRequest {}, call.deadline);
         let (described, reports) = tokio::join!(described, join_all(reports));
-        let quorum = metadata.quorum();
-        let controller_id = quorum.leader.filter(|_| described.is_ok()).map(|id| id.0);
+        if is_short_of_time && Instant::now() >= call.deadline {
+            // The caller retries. Otherwise, nodes that had no time to respond would count as down.
+            let message = "the controller confirmed the metadata too late to ask the nodes";
+            return Err(ApiError::new(v1::ErrorReason::ControllerNotAvailable, message));
+        }
+        let quorum = described.map_err(|error| {
+            ApiError::new(v1::ErrorReason::ControllerNotAvailable, error.message)
+        })?;
         let mut health = v1::GetClusterHealthResponse {
             header: broker.header(),
-            controller_id,
-            ..of_metadata(&image, &members(&quorum), &described.unwrap_or_default())
+            controller_id: Some(quorum.leader_id),
+            ..of_metadata(&image, &members(&metadata.quorum()), &quorum)
         };
         health.conditions = health.cluster_conditions();
         let mut silent = Vec::new();
