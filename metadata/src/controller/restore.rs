@@ -86,9 +86,8 @@ pub(super) fn finish(draft: &mut Draft, topic: TopicId, now_ms: i64) {
     let image = draft.image().clone();
     let Some(opened) = image.placement.edit_topic(topic, |it| it.restore = None) else { return };
     let epoch = LeaderEpoch((now_ms / MS_PER_EPOCH).clamp(0, MAX_FIRST_EPOCH) as u32);
-    let led =
-        image.partitions_of(topic).filter(|(_, it)| it.leader.is_some() && it.leader_epoch < epoch);
-    draft.extend(led.map(|(id, it)| PartitionChanged {
+    let behind = image.partitions_of(topic).filter(|(_, it)| it.leader_epoch < epoch);
+    draft.extend(behind.map(|(id, it)| PartitionChanged {
         leader: Some(it.leader.into()),
         leader_epoch: epoch,
         ..confirmed(id, it)

@@ -1,7 +1,8 @@
 //! The commands of tiered storage.
 
 use super::world::World;
-use crate::controller::{AlterTopicConfig, Command, RemoteCommand};
+use crate::controller::draft::Draft;
+use crate::controller::{AlterTopicConfig, Command, RemoteCommand, restore};
 use crate::records::{BucketClaim, ManifestSummary, RemoteLog};
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{LeaderEpoch, PartitionId};
@@ -107,4 +108,17 @@ fn the_copy_of_a_compacted_log_loses_offsets_only_on_request() {
     set(&mut world, "remote.log.delete.on.disable", "true").unwrap();
     set(&mut world, "remote.storage.enable", "false").unwrap();
     world.image.check_writable(TOPIC).unwrap();
+}
+
+#[test]
+fn the_end_of_a_restore_raises_the_epoch_of_a_leaderless_partition() {
+    let mut world = World::new();
+    world.all_fall_silent();
+    let ((id, _), mut draft) = (led(&world), Draft::on(&world.image));
+    draft.extend(
+        world.image.placement.edit_topic(id.topic, |it| it.restore = Some(Default::default())),
+    );
+    restore::finish(&mut draft, id.topic, 5_000_000);
+    let partition = &draft.image().partitions[&id];
+    assert_eq!((partition.leader, partition.leader_epoch), (None, LeaderEpoch(1_000)));
 }
