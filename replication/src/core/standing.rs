@@ -26,14 +26,18 @@ pub(super) fn judge(
     if log.end < start {
         return Standing::OutOfRange;
     }
+    // A damaged log can have records without epochs.
+    let has_history = log.last_epoch.is_some() || log.start < log.end;
     match (log.last_epoch, known) {
         (Some(last), Some(known)) if known.epoch < last || known.end < log.end => {
             Standing::Diverging { epoch: Some(known.epoch), end: known.end }
         }
         // The leader has no epoch that old, so nothing confirms any of the follower's records. Those
         // below `start` must go too: in a tiered partition, clients can still read their offsets.
-        (Some(_), None) if log.start < start => Standing::OutOfRange,
-        (Some(_), None) if log.end > start => Standing::Diverging { epoch: None, end: start },
+        (_, None) if has_history && log.start < start => Standing::OutOfRange,
+        (_, None) if has_history && log.end > start => {
+            Standing::Diverging { epoch: None, end: start }
+        }
         _ if log.end > end => Standing::OutOfRange,
         _ => Standing::Prefix,
     }

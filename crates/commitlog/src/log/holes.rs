@@ -46,7 +46,7 @@ impl Segment {
         Ok(header.filter(|header| header.total_len() <= MAX_BATCH_BYTES))
     }
 
-    fn intact_at(
+    pub(super) fn intact_at(
         &self,
         position: u64,
         size: u64,

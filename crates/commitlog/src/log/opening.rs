@@ -14,7 +14,7 @@ use crate::log::epochs::Epochs;
 use crate::log::segment;
 
 use crate::log::recovery_point::{self, RecoveryPoint};
-use crate::log::segment::{Segment, remove_files};
+use crate::log::segment::{Cursor, Segment, remove_files};
 use crate::log::walk::HEADERS_CHUNK_BYTES;
 use crate::log::{EPOCHS_FILE, Slot};
 use crate::producers::Producers;
@@ -239,26 +239,43 @@ impl<'a> Opening<'a> {
         }
     }
 
-    pub(super) fn walk_epochs(&self) -> Result<Epochs, LogError> {
+    /// Derives the epochs from the batch headers. Damaged batches get the epoch of a neighbour, which
+    /// their repair corrects.
+    fn walk_epochs(&self) -> Result<Epochs, LogError> {
         let mut epochs = Epochs::default();
-        for slot in &self.slots {
-            let mut walker = slot.segment.walk(0, slot.size, HEADERS_CHUNK_BYTES);
-            loop {
-                match walker.next_header() {
-                    Ok(Some((header, _))) => self.note_epoch(&mut epochs, &header),
-                    Ok(None) => break,
-                    // Missing epochs must not keep the log from opening.
-                    Err(LogError::Corrupt { path, position, reason }) => {
-                        let path = path.display();
-                        tracing::error!(
-                            %path,
-                            position,
-                            reason,
-                            "some leader epochs could not be recovered"
-                        );
-                        break;
+        for Slot { segment, size } in &self.slots {
+            let mut from = Some(Cursor { position: 0, offset: segment.base });
+            while let Some(mut next) = from.take() {
+                let mut walker = segment.walk(next.position, *size, HEADERS_CHUNK_BYTES);
+                let mut previous = next;
+                loop {
+                    // No CRC covers a base offset. Batches may be missing below the log start.
+                    let expected = next.offset..=next.offset.max(self.start);
+                    match walker.next_header() {
+                        Ok(Some((header, _))) if expected.contains(&header.base_offset) => {
+                            if epochs.last().is_none() && header.last_offset() >= self.start {
+                                epochs.assign(header.leader_epoch, self.start);
+                            }
+                            self.note_epoch(&mut epochs, &header);
+                            previous = next;
+                            next = Cursor {
+                                position: walker.position(),
+                                offset: header.next_offset(),
+                            };
+                        }
+                        Ok(None) => break,
+                        Ok(Some(_)) | Err(LogError::Corrupt { .. }) => {
+                            let (path, position) = (segment.path.display(), next.position);
+                            tracing::error!(%path, position, "some leader epochs could not be recovered");
+                            // The previous batch may have a wrong length or count.
+                            let damaged = segment
+                                .intact_at(previous.position, *size)?
+                                .map_or(previous, |_| next);
+                            from = segment.next_intact(damaged, *size)?;
+                            break;
+                        }
+                        Err(error) => return Err(error),
                     }
-                    Err(error) => return Err(error),
                 }
             }
         }

@@ -349,6 +349,32 @@ fn a_last_epoch_that_no_batch_confirms_makes_the_log_suspect() {
 }
 
 #[test]
+fn epochs_are_rebuilt_past_a_damaged_header() {
+    let written = || {
+        let vfs = SimVfs::new();
+        let log = replica(&vfs, OpenMode::Recover);
+        fill(&log, 3, 2);
+        fill(&log, 2, 4);
+        log.finish_segment().expect("rolls");
+        log.close().expect("closes");
+        vfs
+    };
+    let source = replica(&written(), OpenMode::Clean);
+    let batch_bytes = source.read(0, 1, 1).expect("reads").len() as u64;
+    // The base offset, the length, the magic byte and the last offset delta.
+    for position in [2, 7, 8, 11, 16, 24].into_iter().flat_map(|it| [it, batch_bytes + it]) {
+        let vfs = written();
+        vfs.corrupt(&log_path(dir(), 0), position, 32).expect("exists");
+        vfs.remove_file(&dir().join(crate::log::EPOCHS_FILE)).expect("exists");
+        let log = replica(&vfs, OpenMode::Recover);
+        assert_eq!(log.recent_epochs(9), source.recent_epochs(9), "byte {position}");
+        assert!(scrub(&log) > 0);
+        repair(&log, &source, false).expect("repairs");
+        assert_intact(&vfs, &source);
+    }
+}
+
+#[test]
 fn a_truncation_within_lost_batches_needs_no_copy_of_the_diverged_ones() {
     let (vfs, bases) = written();
     let (source, end) = (replica(&written().0, OpenMode::Clean), bases[1] + 2);
