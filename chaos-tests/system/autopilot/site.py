@@ -9,13 +9,14 @@ from contextlib import contextmanager
 from urllib.request import ProxyHandler, build_opener
 
 from system.harness.cluster import Cluster
+from system.harness.ports import port_of
 from system.harness.process import run
 from system.harness.wait import wait_until
 
 MIB = 1 << 20
 DISK_BYTES = 700 * MIB
 PASSWORD = "correct horse battery"
-CLONE_NEWNET = 0x40000000
+CLONE_NEWNS, CLONE_NEWNET = 0x20000, 0x40000000
 
 
 @contextmanager
@@ -29,6 +30,19 @@ def network_namespace():
             yield
         finally:
             assert libc.setns(original.fileno(), CLONE_NEWNET) == 0
+
+
+@contextmanager
+def hosts_file(path):
+    """Replaces /etc/hosts for this thread, which stays in a mount namespace of its own."""
+    assert ctypes.CDLL(None).unshare(CLONE_NEWNS) == 0
+    run("mount", "--make-rprivate", "/")
+    path.touch()
+    run("mount", "--bind", path, "/etc/hosts")
+    try:
+        yield path
+    finally:
+        run("umount", "--lazy", "/etc/hosts")
 
 
 @contextmanager
@@ -49,11 +63,14 @@ class Site:
         self.trusted = directory / "trusted.pem"
         options = {"tls": "require", "access_control": "on", "tls_ca": self.trusted}
         options |= {"voters.4": None, "voters.5": None, "metrics_users": ["ANONYMOUS"]}
-        cluster = Cluster(directory, 5, options, host="127.0.1.{}")
+        cluster = Cluster(directory, 5, options, host="node-{}.test")
         self.nodes, self.cli = cluster.nodes, cluster.cli
+        self.hosts, self.ips = stack.enter_context(hosts_file(directory / "hosts")), {}
         self.create_ca()
         self.issue_certificates()
         for node in self.nodes.values():
+            node.options["advertise"] = node.grpc
+            self.assign_ip(node, f"127.0.1.{node.id}")
             disk, image = (node.config.with_name(it) for it in ("disk", "disk.img"))
             disk.mkdir()
             run("mkfs.ext4", "-qm0", image, f"{DISK_BYTES // MIB}M")
@@ -80,6 +97,12 @@ class Site:
             "sasl.username": "shop",
             "sasl.password": PASSWORD,
         }
+
+    def assign_ip(self, node, ip):
+        self.ips[node.host] = ip
+        self.hosts.write_text("".join(f"{ip} {host}\n" for host, ip in self.ips.items()))
+        for option in ("listen", "http_listen", "kafka_listen"):
+            node.options[option] = f"{ip}:{port_of(node.options[option])}"
 
     def as_node(self, *command):
         node = self.nodes[1]

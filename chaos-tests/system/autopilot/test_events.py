@@ -160,6 +160,15 @@ def test_a_disk_is_replaced(site):
     assert longest_wait(site) <= FAILOVER
 
 
+def test_a_node_gets_another_ip_address(site):
+    node = site.nodes[site.cli.json("cluster", "info")["controller"]]
+    node.kill()
+    site.assign_ip(node, "127.0.2.1")
+    node.start()
+    site.settle()
+    assert longest_wait(site) <= FAILOVER
+
+
 def test_a_disk_hangs(site):
     node = busiest(site)
     run("fsfreeze", "--freeze", node.data.parent)
