@@ -94,9 +94,9 @@ impl Log {
         self.state.read().dirty_bytes
     }
 
-    pub(super) fn take_tail(&self) -> Option<UnsyncedTail> {
+    pub(super) fn take_tail(&self, max_bytes: u64) -> Option<UnsyncedTail> {
         let mut state = self.state.write();
-        if !state.fits_journal() {
+        if !state.fits_journal() || state.unsynced.bytes > max_bytes {
             return None;
         }
         state.depends_on_journal = true;

@@ -275,7 +275,8 @@ impl Journal {
         let has_space = state.make_space();
         let take = |log: &'a Arc<Log>| {
             let name = &log.journal.as_ref().filter(|_| has_space)?.name;
-            let tail = log.take_tail()?;
+            // One frame must not make a small journal many times as large as its limit.
+            let tail = log.take_tail(state.max_file_bytes.saturating_sub(bytes.get() as u64))?;
             state
                 .active
                 .logs

@@ -611,3 +611,11 @@ fn committed_records_survive_and_removed_ones_stay_away() {
         }
     }
 }
+
+#[test]
+fn a_frame_takes_no_more_than_a_file_may_hold() {
+    let journal = open(&SimVfs::new(), 6_000);
+    let logs: Vec<_> = (0..5).map(|index| log(&journal, index)).collect();
+    logs.iter().for_each(|log| append(log, &"x".repeat(1_000)).expect("appends"));
+    assert_eq!(journal.commit(&logs).synced.iter().flatten().count(), 2);
+}
