@@ -85,8 +85,8 @@ pub(crate) fn without_copy(evidence: &Evidence) -> Action {
     let Evidence { missing, responses, .. } = evidence;
     let starts =
         responses.iter().filter(|it| it.is_in_sync).map(|it| it.log_start.min(missing.end));
-    let is_evictable = evidence.is_in_bucket && evidence.uploaded_to >= missing.end;
-    let deleted = starts.chain(is_evictable.then_some(missing.end)).max();
+    let uploaded = evidence.is_in_bucket.then_some(evidence.uploaded_to.min(missing.end));
+    let deleted = starts.chain(uploaded).max();
     let deleted = deleted.filter(|below| *below > missing.start);
     if deleted.is_some() || evidence.is_outdated {
         let action = deleted.map_or(Action::KeepOutdated, Action::DeleteBefore);
@@ -139,7 +139,8 @@ mod tests {
             Wait
         );
         assert_eq!(decide(|it| (it.uploaded_to, it.is_in_bucket) = (20, true)), DeleteBefore(20));
-        assert_eq!(decide(|it| (it.uploaded_to, it.is_in_bucket) = (19, true)), Report(15));
+        assert_eq!(decide(|it| (it.uploaded_to, it.is_in_bucket) = (19, true)), DeleteBefore(19));
+        assert_eq!(decide(|it| (it.uploaded_to, it.is_in_bucket) = (25, true)), DeleteBefore(20));
         assert_eq!(decide(|it| it.uploaded_to = 20), Report(15));
         assert_eq!(decide(|it| it.is_outdated = true), KeepOutdated);
         assert_eq!(decide(|it| (it.is_outdated, it.has_silent_witness) = (true, true)), Wait);

@@ -253,7 +253,9 @@ impl<'a> Opening<'a> {
                     let expected = next.offset..=next.offset.max(self.start);
                     match walker.next_header() {
                         Ok(Some((header, _))) if expected.contains(&header.base_offset) => {
-                            if epochs.last().is_none() && header.last_offset() >= self.start {
+                            if epochs.last().is_none()
+                                && (segment.base..header.next_offset()).contains(&self.start)
+                            {
                                 epochs.assign(header.leader_epoch, self.start);
                             }
                             self.note_epoch(&mut epochs, &header);

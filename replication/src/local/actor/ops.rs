@@ -397,7 +397,11 @@ fn lead(
     remote: Option<&RemoteLog>,
     now_ms: i64,
 ) -> Result<(), LogError> {
-    if let Some(remote) = remote.filter(|remote| !continues(log, remote)) {
+    // The epoch of a damaged batch may have been inferred, which is no evidence against the log.
+    let is_damaged = |end: Offset| {
+        matches!(log.read(end.saturating_sub(1), Offset::MAX, 1), Err(LogError::Corrupt { .. }))
+    };
+    if let Some(remote) = remote.filter(|it| !continues(log, it) && !is_damaged(it.end)) {
         let (dir, start) = (log.dir().display(), remote.end);
         tracing::info!(%dir, start, "log reset to the end of the records in the bucket");
         log.set_aside_tail(0, now_ms)?;
@@ -493,6 +497,7 @@ fn copy(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ottla_commitlog::format::{NewRecord, ValidBatch, encode_batch};
     use ottla_commitlog::vfs::SimVfs;
     use ottla_commitlog::{LogConfig, OpenMode, Shared};
 
@@ -513,6 +518,29 @@ mod tests {
             Some(Vec::from_iter(copies.iter().map(|it| it.batches.len())))
         });
         assert_eq!(Vec::from_iter(steps), [vec![1, 2, 3], vec![9], vec![4]]);
+    }
+
+    #[test]
+    fn only_an_intact_batch_contradicts_the_bucket() -> Result<(), LogError> {
+        for (mask, kept) in [(0, 1..1), (1, 0..2)] {
+            let vfs = SimVfs::new();
+            let shared = Shared::new(Arc::new(vfs.clone()));
+            shared.set_hot_tail(0);
+            let (log, _) =
+                Log::open(&shared, "/log".as_ref(), LogConfig::default(), OpenMode::Recover)?;
+            let record = NewRecord { key: None, value: None, headers: vec![], timestamp_ms: 0 };
+            let bytes = encode_batch(&[record], &Default::default()).expect("a batch");
+            let batch = || ValidBatch::new(bytes.clone(), 1024).expect("valid");
+            log.append_as_leader(vec![batch(), batch()], LeaderEpoch(1), 0)?;
+            log.sync()?;
+            // The magic byte.
+            vfs.corrupt(format!("/log/{:020}.log", 0).as_ref(), 16, mask).expect("exists");
+            let remote =
+                RemoteLog { end: 1, last_epoch: Some(LeaderEpoch(2)), ..Default::default() };
+            lead(&log, LeaderEpoch(3), Some(&remote), 0)?;
+            assert_eq!(log.bounds().start..log.bounds().end, kept);
+        }
+        Ok(())
     }
 
     #[test]
