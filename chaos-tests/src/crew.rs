@@ -120,8 +120,8 @@ impl Crew {
         self.closes.send_replace(true);
         for partition in 0..PARTITIONS {
             let end = self.client.offset_of(TOPIC, partition, StartPosition::End).await?;
-            let drained =
-                progress::wait_for(|| self.ledger.lock().start(partition), end, max_stall);
+            let start = || async { self.ledger.lock().start(partition) };
+            let drained = progress::wait_for(start, end, max_stall);
             drained.await.with_context(|| format!("{TOPIC}-{partition}"))?;
         }
         Ok(())

@@ -123,12 +123,25 @@ impl Members {
         for partition in self.habits.all() {
             let TopicPartition { topic, partition: index } = &partition;
             let end = self.client.offset_of(topic, *index, StartPosition::End).await?;
-            let committed = || self.ledger.lock().committed(&partition);
-            progress::wait_for(committed, end, max_stall)
+            progress::wait_for(|| self.committed(&partition), end, max_stall)
                 .await
                 .with_context(|| partition.to_string())?;
         }
         Ok(())
+    }
+
+    /// A member can be killed between a commit and its response. Its successor then has nothing to
+    /// read or commit, so only the coordinator knows the offset.
+    async fn committed(&self, partition: &TopicPartition) -> u64 {
+        if self.ledger.lock().is_in_doubt(partition)
+            && let Ok(group) = self.client.admin().describe_group(GROUP).await
+        {
+            for stored in group.offsets {
+                let partition = TopicPartition::new(stored.topic, stored.partition);
+                self.ledger.lock().observe_commit(&partition, stored.offset);
+            }
+        }
+        self.ledger.lock().stored(partition)
     }
 
     /// To be called when there are no faults and no writes any more: waits until all

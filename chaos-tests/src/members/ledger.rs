@@ -11,6 +11,8 @@ struct Progress {
     read: u64,
     /// The highest offset that was acknowledged as committed.
     committed: u64,
+    /// The highest offset that the coordinator has reported.
+    observed: u64,
 }
 
 #[derive(Debug, Default)]
@@ -45,6 +47,23 @@ impl fmt::Display for Figures {
 impl Ledger {
     pub(super) fn committed(&self, partition: &TopicPartition) -> u64 {
         self.partitions.get(partition).map_or(0, |progress| progress.committed)
+    }
+
+    /// The highest offset that is known to be committed, with or without an acknowledgement.
+    pub(super) fn stored(&self, partition: &TopicPartition) -> u64 {
+        self.partitions.get(partition).map_or(0, |it| it.committed.max(it.observed))
+    }
+
+    pub(super) fn is_in_doubt(&self, partition: &TopicPartition) -> bool {
+        self.partitions.get(partition).is_some_and(|it| self.stored(partition) < it.read)
+    }
+
+    pub(super) fn observe_commit(&mut self, partition: &TopicPartition, offset: u64) {
+        let progress = self.partitions.entry(partition.clone()).or_default();
+        if offset > progress.read {
+            self.wrong.push(format!("{partition} is committed at {offset}, which nobody has read"));
+        }
+        progress.observed = progress.observed.max(offset);
     }
 
     /// `floor` is what was committed when the partition was taken over. It is checked once.
@@ -91,6 +110,19 @@ mod tests {
     fn what_is_read_twice_is_no_fault_and_what_is_skipped_is() {
         assert_eq!(told(&[(0, 5, Some(0)), (5, 9, None), (5, 7, Some(5))]), [""; 0]);
         assert_eq!(told(&[(0, 5, Some(0)), (6, 9, None)]), ["the group skips t-0 from 5 to 6"]);
+    }
+
+    #[test]
+    fn a_commit_without_a_response_counts_once_the_coordinator_reports_it() {
+        let (mut ledger, partition) = (Ledger::default(), TopicPartition::new("t", 0));
+        ledger.read(&partition, 0, 9, None);
+        ledger.has_committed(&partition, 5);
+        assert!(ledger.is_in_doubt(&partition));
+        ledger.observe_commit(&partition, 9);
+        assert_eq!(ledger.stored(&partition), 9);
+        assert!(!ledger.is_in_doubt(&partition) && ledger.wrong.is_empty());
+        ledger.observe_commit(&partition, 10);
+        assert_eq!(ledger.wrong, ["t-0 is committed at 10, which nobody has read"]);
     }
 
     #[test]
