@@ -11,7 +11,16 @@ from .ports import is_listening, port_of, reserve_ports
 from .process import Process, run
 
 VERSION = "4.4.0"
-BROKER = (f"org.apache.kafka:kafka_2.13:{VERSION}", LOGGER)
+# Serves the old request versions that Kafka 4.0 removed (KIP-896).
+OLD_VERSION = "3.9.1"
+
+
+def broker(version: str = VERSION) -> tuple[str, ...]:
+    """Returns a broker's Maven artifacts, for `jars`."""
+    return (f"org.apache.kafka:kafka_2.13:{version}", LOGGER)
+
+
+BROKER = broker()
 
 ADMIN, PASSWORD = "admin", "password-of-a-test-user"
 SECURITY = "org.apache.kafka.common.security"
@@ -67,6 +76,7 @@ class Kafka(AbstractContextManager["Kafka"]):
         directory: Path,
         size: int = 1,
         *,
+        version: str = VERSION,
         secured: bool = False,
         overrides: str = "",
         jvm: Sequence[str] = SMALL_JVM,
@@ -75,7 +85,7 @@ class Kafka(AbstractContextManager["Kafka"]):
         directory.mkdir(exist_ok=True)
         ports, controllers, internal = (reserve_ports(size) for _ in range(3))
         self.bootstrap = ",".join(f"127.0.0.1:{port}" for port in ports)
-        self.java = ["java", *jvm, "-cp", f"{jars(*BROKER)}/*"]
+        self.java = ["java", *jvm, "-cp", f"{jars(*broker(version))}/*"]
         self.configs = [directory / f"{index + 1}.properties" for index in range(size)]
         self.processes: list[Process] = []
         template = BASE + SINGLE_BROKER * (size == 1) + SECURED * secured + overrides
