@@ -7,15 +7,16 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from system.harness import connect
 from system.harness.cluster import Cluster
-from system.harness.java import LOGGER, SMALL_JVM, jars
+from system.harness.java import jars
 from system.harness.ports import reserve_ports
 from system.harness.process import Process, run
 from system.harness.tools import BUILD_TIMEOUT, ROOT, cached
 from system.harness.wait import wait_until
 
 # The sink uses the class AppInfoParser, which Kafka 4.4 has moved.
-CONNECT = ["org.apache.kafka:connect-runtime:4.3.1", LOGGER]
+CONNECT = "4.3.1"
 SINK = [
     *(f"org.apache.iceberg:iceberg-{name}:1.12.0" for name in ("kafka-connect", "parquet", "orc")),
     "org.apache.hadoop:hadoop-client-runtime:3.4.2",
@@ -61,24 +62,17 @@ class Recipe:
         (self.directory / "plugins/iceberg").symlink_to(jars(*SINK))
 
     def start_worker(self) -> Process:
-        properties = self.directory / "worker.properties"
-        # The default scans every class of every jar, which is slow.
-        properties.write_text(f"{self.properties}plugin.discovery=service_load\n")
-        options = [*SMALL_JVM, "-Dorg.slf4j.simpleLogger.showDateTime=true"]
-        options += [f"-Djava.io.tmpdir={self.directory}", "-cp", f"{jars(*CONNECT)}/*"]
-        main = "org.apache.kafka.connect.cli.ConnectDistributed"
-        return Process(["java", *options, main, properties], self.log)
+        return connect.start_worker(self.properties, self.log, CONNECT)
 
     def is_ready(self) -> bool:
-        return not run("curl", "--fail", f"http://{self.address}/health", check=False).returncode
+        return connect.is_ready(self.address)
 
     def create_connector(self) -> None:
         run("sh", "-ec", self.connector)
 
     def rows(self) -> Any:
         def query() -> str:
-            _, failed, trace = self.log.read_text().partition("Task is being killed")
-            assert not failed, failed + trace[:3000]
+            connect.check_tasks(self.log)
             env = os.environ | {"PYTHONPATH": str(self.reader)}
             done = run(sys.executable, "-PSc", self.query, env=env, check=False)
             # This file is missing until the table exists, and briefly during each commit.
