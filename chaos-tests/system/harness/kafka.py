@@ -108,11 +108,17 @@ class Kafka(AbstractContextManager["Kafka"]):
             config.write_text(text)
             run(*self.java, *tool, "-c", config)
 
+    def _spawn(self, config: Path) -> Process:
+        return Process([*self.java, "kafka.Kafka", config], config.with_suffix(".log"))
+
     def start(self) -> None:
-        self.processes = [
-            Process([*self.java, "kafka.Kafka", config], config.with_suffix(".log"))
-            for config in self.configs
-        ]
+        self.processes = [self._spawn(config) for config in self.configs]
+
+    def restart(self, node: int) -> None:
+        """Kills the broker if it still runs, and starts it again."""
+        self.processes[node - 1].kill()
+        self.processes[node - 1] = self._spawn(self.configs[node - 1])
+        self.wait_ready()
 
     def wait_ready(self) -> None:
         for process, address in zip(self.processes, self.bootstrap.split(","), strict=True):
