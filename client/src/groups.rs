@@ -70,6 +70,18 @@ pub(crate) fn whole<T>(answers: Vec<Answer<T>>) -> Result<Vec<T>, ClientError> {
     answers.into_iter().map(|(_, answer)| answer).collect()
 }
 
+/// The responses and the nodes that failed, or an error if all did.
+pub(crate) fn partial<T>(
+    mut answers: Vec<Answer<T>>,
+) -> Result<(Vec<T>, Vec<HostPort>), ClientError> {
+    if answers.iter().any(|(_, it)| it.is_ok()) {
+        return Ok(reached(answers));
+    }
+    // A node's own error explains more than the silence of another.
+    answers.sort_by_key(|(_, it)| it.as_ref().is_err_and(|error| error.api().is_none()));
+    Ok((whole(answers)?, Vec::new()))
+}
+
 /// The answers that came, and who gave none.
 pub(crate) fn reached<T>(answers: Vec<Answer<T>>) -> (Vec<T>, Vec<HostPort>) {
     let (mut came, mut silent) = (Vec::new(), Vec::new());
@@ -142,13 +154,7 @@ impl Admin {
         list: impl Fn() -> F,
         coverage: CoverageOf<T>,
     ) -> Result<(Vec<T>, Vec<HostPort>), ClientError> {
-        let mut answers = self.list_until(list, coverage, |_| true).await?;
-        if answers.iter().any(|(_, it)| it.is_ok()) {
-            return Ok(reached(answers));
-        }
-        // A node's own error explains more than the silence of another.
-        answers.sort_by_key(|(_, it)| it.as_ref().is_err_and(|error| error.api().is_none()));
-        Ok((whole(answers)?, Vec::new()))
+        partial(self.list_until(list, coverage, |_| true).await?)
     }
 
     /// Returns responses that are either complete or contain an error.

@@ -76,7 +76,10 @@ pub(crate) fn settings(
             warnings
         }),
         check_push: Box::new(move |settings| push::check(&guard, settings)),
-        auto_create_topics: config.auto_create_topics,
+        auto_create_topics: {
+            let own = own.clone();
+            Box::new(move |image| InForce::of(&own, image).auto_create_topics)
+        },
         deletion_grace_ms: {
             let own = own.clone();
             Box::new(move |image| InForce::of(&own, image).limits.deletion_grace.as_millis() as u64)

@@ -25,6 +25,7 @@ pub(crate) struct InForce {
     pub(crate) shutdown_timeout: Duration,
     pub(crate) client_quotas: ClientQuotas,
     pub(crate) num_partitions: u32,
+    pub(crate) auto_create_topics: bool,
 }
 
 impl InForce {
@@ -86,6 +87,7 @@ impl InForce {
             log_level: log_level.to_owned(),
             shutdown_timeout: ms(set.shutdown_timeout_ms, config.shutdown_timeout_ms),
             client_quotas: set.client_quotas.as_ref().unwrap_or(&config.client_quotas).clone(),
+            auto_create_topics: set.auto_create_topics.unwrap_or(config.auto_create_topics),
             num_partitions: set
                 .num_partitions
                 .and_then(|number| u32::try_from(number).ok())
@@ -162,6 +164,7 @@ mod tests {
             let other = match (option.default, option.value) {
                 (NodeDefault::Number(0), _) => "65536".to_owned(),
                 (NodeDefault::Number(number), _) => (number + 1).to_string(),
+                (NodeDefault::Flag(flag), _) => (!flag).to_string(),
                 (_, NodeValue::ClientQuotas) => "*:request_rate=1".to_owned(),
                 _ => "trace".to_owned(),
             };

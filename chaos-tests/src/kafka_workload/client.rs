@@ -8,7 +8,7 @@
 //! So its requests also reach deposed leaders.
 
 use super::context::Context;
-use super::responses::ClientRequest;
+use super::responses::{ClientRequest, TopicIds};
 use crate::history::{Call, Outcome};
 use crate::kafka::Connection;
 use anyhow::{Context as _, bail};
@@ -103,6 +103,7 @@ pub(super) struct Client {
     /// The last connection to each address that timed out and whose close is delayed.
     abandoned: BTreeMap<String, Connection>,
     routes: BTreeMap<Route, Broker>,
+    topic_ids: TopicIds,
     /// The address that failed last, which lookups avoid.
     unreachable: Option<String>,
 }
@@ -117,6 +118,7 @@ impl Client {
             connections: BTreeMap::new(),
             abandoned: BTreeMap::new(),
             routes: BTreeMap::new(),
+            topic_ids: TopicIds::new(),
             unreachable: None,
         }
     }
@@ -185,7 +187,10 @@ impl Client {
         requests: &mut [R],
     ) -> anyhow::Result<Vec<R::Response>> {
         let broker = self.resolve(route).await?;
-        requests.iter_mut().for_each(|request| request.set_leader_epoch(broker.leader_epoch));
+        for request in requests.iter_mut() {
+            request.set_leader_epoch(broker.leader_epoch);
+            request.set_topic_ids(&self.topic_ids);
+        }
         let responses = self.exchange(&broker.address, version, requests).await?;
         let is_final = |response: &R::Response| {
             !Rejection::of::<R>(version, response).is_some_and(Rejection::is_retriable)
@@ -231,6 +236,7 @@ impl Client {
         Ok(metadata.and_then(|metadata| {
             let partition =
                 metadata.topics.first()?.partitions.iter().find(|p| p.index == index)?;
+            self.topic_ids.insert(topic.to_owned(), metadata.topics[0].topic_id);
             let leader = metadata.brokers.iter().find(|b| b.node_id == partition.leader_id)?;
             let address = format!("{}:{}", leader.host, leader.port);
             Some(Broker { id: leader.node_id, address, leader_epoch: partition.leader_epoch })

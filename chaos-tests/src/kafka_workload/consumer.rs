@@ -49,6 +49,7 @@ fn commit(generation: &Generation, positions: &Offsets) -> OffsetCommitRequest {
         topics: vec![OffsetCommitTopic {
             name: INPUT.to_owned(),
             partitions: partitions.collect(),
+            ..Default::default()
         }],
         ..Default::default()
     }

@@ -8,7 +8,10 @@ use ottla_commitlog::format::{TxnOutcome, batch_headers, decode_marker, decode_r
 use ottla_kafka::messages::*;
 use std::collections::BTreeSet;
 
-const FETCH: i16 = 12;
+/// Clients whose name ends with an odd digit use topic ids.
+fn fetch_version(client: &Client) -> i16 {
+    if client.name.ends_with(['1', '3', '5', '7', '9']) { 18 } else { 12 }
+}
 const MAX_WAIT_MS: i32 = 250;
 
 /// `max.partition.fetch.bytes`.
@@ -45,7 +48,7 @@ impl Fetcher {
             let session = client.node(route).and_then(|node| client.sessions.remove(&node));
             let request = self.request(session.filter(|_| self.high_watermark.is_some()))?;
             let next_epoch = request.session_epoch + 1;
-            let response = client.attempt(route, FETCH, request).await;
+            let response = client.attempt(route, fetch_version(client), request).await;
             if let Some(response) = response.with_context(|| format!("reading {key}"))? {
                 let (id, partition) = (response.session_id, (self.topic, self.partition));
                 let session = FetchSession { id, next_epoch, partition, offset: self.position };
@@ -76,13 +79,21 @@ impl Fetcher {
             min_bytes: 1,
             isolation_level: 1,
             session_epoch: 0,
-            topics: vec![FetchTopic { name: self.topic.to_owned(), partitions }],
+            topics: vec![FetchTopic {
+                name: self.topic.to_owned(),
+                partitions,
+                ..Default::default()
+            }],
             ..Default::default()
         };
         if let Some(FetchSession { id, next_epoch, partition: (topic, index), offset }) = session {
             (request.session_id, request.session_epoch) = (id, next_epoch);
             if (topic, index) != (self.topic, self.partition) {
-                let forgotten = ForgottenTopic { name: topic.to_owned(), partitions: vec![index] };
+                let forgotten = ForgottenTopic {
+                    name: topic.to_owned(),
+                    partitions: vec![index],
+                    ..Default::default()
+                };
                 request.forgotten_topics.push(forgotten);
             } else if offset == self.position {
                 request.topics.clear();

@@ -15,7 +15,11 @@ pub(super) async fn fetch(
     partitions: &[i32],
 ) -> anyhow::Result<Offsets> {
     let acknowledged = client.context.ledger.lock().acknowledged(group);
-    let topic = OffsetFetchTopic { name: INPUT.to_owned(), partition_indexes: partitions.to_vec() };
+    let topic = OffsetFetchTopic {
+        name: INPUT.to_owned(),
+        partition_indexes: partitions.to_vec(),
+        ..Default::default()
+    };
     let request = OffsetFetchRequest {
         group_id: group.to_owned(),
         topics: Some(vec![topic]),

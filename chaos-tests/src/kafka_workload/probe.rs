@@ -43,7 +43,11 @@ impl KafkaProbe {
 
     pub(crate) async fn commit(&mut self, group: &'static str) -> bool {
         let partitions = vec![OffsetCommitPartition::default()];
-        let topics = vec![OffsetCommitTopic { name: self.topic.to_owned(), partitions }];
+        let topics = vec![OffsetCommitTopic {
+            name: self.topic.to_owned(),
+            partitions,
+            ..Default::default()
+        }];
         let request =
             OffsetCommitRequest { group_id: group.to_owned(), topics, ..Default::default() };
         self.client.call(Route::GroupCoordinator(group), 8, request).await.is_ok()

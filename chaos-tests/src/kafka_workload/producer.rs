@@ -70,7 +70,7 @@ pub(super) fn request(
     let options = BatchOptions { producer, transactional, ..BatchOptions::default() };
     let batch = encode_batch(&values.iter().map(record).collect::<Vec<_>>(), &options)?;
     let partitions = vec![ProducePartition { index, records: Some(batch.freeze()) }];
-    let topics = vec![ProduceTopic { name: topic.to_owned(), partitions }];
+    let topics = vec![ProduceTopic { name: topic.to_owned(), partitions, ..Default::default() }];
     Ok(ProduceRequest { transactional_id, acks: -1, timeout_ms: millis(REQUEST_TIMEOUT), topics })
 }
 

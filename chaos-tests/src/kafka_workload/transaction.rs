@@ -31,7 +31,7 @@ impl Protocol {
     fn versions(self) -> Versions {
         match self {
             Self::V1 => Versions { produce: 10, txn_offset_commit: 3, end_txn: 3 },
-            Self::V2 => Versions { produce: 12, txn_offset_commit: 5, end_txn: 5 },
+            Self::V2 => Versions { produce: 13, txn_offset_commit: 5, end_txn: 5 },
         }
     }
 }
@@ -133,8 +133,11 @@ impl TransactionalProducer {
             committed_metadata: Some(metadata.to_owned()),
             ..Default::default()
         });
-        let topic =
-            TxnOffsetCommitTopic { name: INPUT.to_owned(), partitions: partitions.collect() };
+        let topic = TxnOffsetCommitTopic {
+            name: INPUT.to_owned(),
+            partitions: partitions.collect(),
+            ..Default::default()
+        };
         let request = TxnOffsetCommitRequest {
             transactional_id: self.client.name.clone(),
             group_id: group.to_owned(),

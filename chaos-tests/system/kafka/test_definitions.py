@@ -6,11 +6,9 @@ from dataclasses import dataclass
 
 import pytest
 
-from system.harness.java import jars
 from system.harness.tools import ROOT
 
-from .beside.protocol import Field, Layout, Protocol
-from .programs import JAVA_TOOLS
+from .beside.protocol import Field, Layout, includes, load_protocol
 
 SOURCES = ROOT / "crates/kafka/src"
 
@@ -35,8 +33,12 @@ NULL_IN_SOME_VERSIONS = {
     "DeleteTopicsResponse.Responses.Name",
 }
 
-# It has tagged fields, and is no table.
-WRITTEN_BY_HAND = "ApiVersionsResponse"
+NOT_SERVED = {
+    # They return message formats 0 and 1.
+    "Fetch": [0, 1, 2, 3],
+    # Only brokers send them.
+    "AddPartitionsToTxn": [4, 5],
+}
 
 STRUCTURE = re.compile(r"(?ms)^ {4}(\w+) \{$(.*?)^ {4}\}$")
 FIELD = re.compile(r" {8}\w+: (\[u8; 16\]|\S+?(?:\[u8; 16\]>+)?)(?: \[(.*?)\])?(?: = .*)?,")
@@ -63,7 +65,7 @@ def structures() -> dict[str, list[Ours]]:
             for line in lines.splitlines():
                 if field := FIELD.fullmatch(line):
                     fields.append(Ours(field[1], field[2] or ""))
-                elif line.strip() and "///" not in line:
+                elif line.strip() and not line.lstrip().startswith(("///", "@")):
                     raise ValueError(f"{name} has a line of another form: {line}")
     return found
 
@@ -102,18 +104,29 @@ class Comparison:
 
 @pytest.mark.quick
 def test_messages_match_the_definitions_in_kafkas_jar() -> None:
-    jar = next(jars(JAVA_TOOLS).glob("kafka-clients-*.jar"))
-    protocol, ours, found = Protocol(jar), structures(), []
+    protocol, ours, found = load_protocol(), structures(), []
     offered = API.findall((SOURCES / "api.rs").read_text())
     assert offered
     for api, first, last, *names in offered:
-        theirs = [protocol.apis[api].request, protocol.apis[api].response]
         for version in range(int(first), int(last) + 1):
+            theirs = [protocol.api(api, version).request, protocol.api(api, version).response]
             for name, described in zip(names, theirs):
-                if name == WRITTEN_BY_HAND:
-                    continue
                 layout = protocol.layout(described, version)
                 compared = Comparison(ours, layout, described is theirs[1])
                 for one in compared.structure(name, name, described["fields"]):
                     found.append(f"{one} (version {version})")
     assert not found, "\n".join(found)
+
+
+@pytest.mark.quick
+def test_the_request_versions_of_both_kafka_releases_are_served() -> None:
+    protocol = load_protocol()
+    missing: dict[str, list[int]] = {}
+    for api, first, last, *_ in API.findall((SOURCES / "api.rs").read_text()):
+        for version in range(100):
+            request = protocol.api(api, version).request
+            newest = version + bool(request.get("latestVersionUnstable"))
+            is_stable = all(includes(request["validVersions"], one) for one in (version, newest))
+            if is_stable and not int(first) <= version <= int(last):
+                missing.setdefault(api, []).append(version)
+    assert missing == NOT_SERVED

@@ -2,6 +2,9 @@
 
 A difference fails its case, unless beside/accepted.py lists it with a reason. Cases named `acl *`
 run on a second pair of servers, with SASL and ACLs.
+
+The current Kafka release is the reference. Kafka 3.9 is the reference for the request versions that
+4.0 removed; in the others, a request that it accepts must succeed.
 """
 
 import concurrent.futures
@@ -17,18 +20,21 @@ import pytest
 
 from system.harness.cluster import Cluster
 from system.harness.dev import DevCluster
-from system.harness.java import jars
-from system.harness.kafka import ADMIN, BROKER, PASSWORD, Kafka
+from system.harness.kafka import ADMIN, OLD_VERSION, PASSWORD, VERSION, Kafka
 from system.harness.ports import port_of, reserve_ports
 
 from .beside import accepted, cases
 from .beside.comparison import Answers, differences
 from .beside.peer import Case, Peer
-from .beside.protocol import Protocol
+from .beside.protocol import Protocol, load_protocol
+from .beside.topic_ids import FIRST_VERSION
 
 pytestmark = pytest.mark.kafka
 
 Ranges = dict[str, range]
+
+# In KRaft mode, Kafka 3.9 advertises these versions but rejects them.
+NEEDS_ZOOKEEPER = {("OffsetCommit", 0), ("OffsetFetch", 0)}
 
 
 @dataclass
@@ -41,6 +47,7 @@ class Server:
 
 @dataclass
 class Difference:
+    release: str
     case: str
     version: int
     field: str
@@ -71,17 +78,22 @@ def common(first: Ranges, second: Ranges) -> Ranges:
 class Trial:
     """Puts cases to both servers."""
 
-    def __init__(self, protocol: Protocol, kafka: Server, ours: Server) -> None:
+    def __init__(self, protocol: Protocol, kafka: Server, ours: Server, is_old: bool) -> None:
+        self.is_old = is_old
         self.protocol, self.servers = protocol, [kafka, ours]
         self.offered = [offered(protocol, server) for server in self.servers]
         self.versions = common(*self.offered)
         self.results: dict[str, list[Difference]] = {}
 
     def runs(self, case: Case) -> list[int]:
-        """The lowest, a middle and the highest version."""
-        all_of = self.versions.get(case.api, range(0))
-        found = [version for version in all_of if version >= case.lowest]
-        return sorted({found[0], found[len(found) // 2], found[-1]}) if found else []
+        """The versions in which a case runs."""
+        found = [one for one in self.versions.get(case.api, range(0)) if one >= case.lowest]
+        if self.is_old:
+            chosen = [one for one in found if self.protocol.is_removed(case.api, one)]
+        else:
+            assert found, "the servers share no request version"
+            chosen = [found[0], found[len(found) // 2], FIRST_VERSION.get(case.api, 0) - 1]
+        return [one for one in found if one in chosen or one == found[-1]]
 
     def answers(self, server: Server, case: Case, version: int) -> dict[str, Any]:
         name = f"{case.name.replace(' ', '-')}-{version}"
@@ -102,12 +114,21 @@ class Trial:
         with concurrent.futures.ThreadPoolExecutor() as pool:
             both = pool.map(lambda server: self.answers(server, case, version), self.servers)
             kafka, ours = both
-        return [Difference(case.name, version, *found) for found in differences(kafka, ours)]
+        found = [
+            Difference(OLD_VERSION if self.is_old else VERSION, case.name, version, *one)
+            for one in differences(kafka, ours)
+        ]
+        is_reference = (
+            self.protocol.is_removed(case.api, version)
+            and (case.api, version) not in NEEDS_ZOOKEEPER
+        )
+        if self.is_old and not is_reference:
+            return [one for one in found if one.field.endswith("ErrorCode") and one.kafka == 0]
+        return found
 
     def result(self, case: Case) -> list[Difference]:
         """Runs a case only once, because its topics and groups remain."""
         if case.name not in self.results:
-            assert self.runs(case), "the servers share no request version"
             with concurrent.futures.ThreadPoolExecutor() as pool:
                 runs = pool.map(functools.partial(self.compare, case), self.runs(case))
                 self.results[case.name] = [one for found in runs for one in found]
@@ -132,7 +153,7 @@ def start_secured_node(directory: pathlib.Path, stack: contextlib.ExitStack) -> 
     return port
 
 
-Trials = Callable[[bool], Trial]
+Trials = Callable[[bool, str], Trial]
 
 
 @pytest.fixture(scope="module")
@@ -140,29 +161,35 @@ def trials(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Trials]:
     """Starts the open or the secured pair of servers on first use."""
 
     @functools.cache
-    def start(secured: bool) -> Trial:
+    def start(secured: bool, release: str) -> Trial:
         directory, admin = tmp_path_factory.mktemp("responses"), ADMIN if secured else None
-        kafka = port_of(stack.enter_context(Kafka(directory / "kafka", secured=secured)).bootstrap)
+        broker = Kafka(directory / "kafka", version=release, secured=secured)
+        kafka = port_of(stack.enter_context(broker).bootstrap)
         if secured:
             ours = start_secured_node(directory / "ottla", stack)
         else:
             ours = port_of(stack.enter_context(DevCluster(directory / "ottla", "--nodes=1")).kafka)
-        protocol = Protocol(next(jars(*BROKER).glob("kafka-clients-*.jar")))
-        return Trial(protocol, Server("Kafka", kafka, admin), Server("Ottla", ours, admin))
+        servers = Server("Kafka", kafka, admin), Server("Ottla", ours, admin)
+        return Trial(load_protocol(), *servers, is_old=release == OLD_VERSION)
 
     with contextlib.ExitStack() as stack:
         yield start
 
 
+def compare(trials: Trials, case: Case) -> list[Difference]:
+    releases = (VERSION, OLD_VERSION)
+    return [one for release in releases for one in trials(case.secured, release).result(case)]
+
+
 @pytest.mark.parametrize("case", cases.ALL, ids=lambda case: case.name.replace(" ", "_"))
 def test_responses_match(trials: Trials, case: Case) -> None:
-    found = trials(case.secured).result(case)
+    found = compare(trials, case)
     unexpected = [one for one in found if not any(entry.has(one) for entry in accepted.ALL)]
     assert not unexpected, "\n".join(map(str, unexpected))
 
 
 def test_each_accepted_difference_occurs(trials: Trials) -> None:
-    found = [one for case in cases.ALL for one in trials(case.secured).result(case)]
+    found = [one for case in cases.ALL for one in compare(trials, case)]
     obsolete = [entry for entry in accepted.ALL if not any(map(entry.has, found))]
     assert not obsolete, "\n".join(map(str, obsolete))
 
@@ -170,4 +197,4 @@ def test_each_accepted_difference_occurs(trials: Trials) -> None:
 @pytest.mark.parametrize("secured", [False, True])
 def test_each_api_has_an_acl_case(trials: Trials, secured: bool) -> None:
     covered = {case.api for case in cases.ALL if case.secured}
-    assert trials(secured).offered[1].keys() - covered == set()
+    assert trials(secured, VERSION).offered[1].keys() - covered == set()

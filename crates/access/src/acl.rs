@@ -196,7 +196,25 @@ pub struct Acl {
 }
 
 impl Acl {
-    /// Rejects an ACL that can never match. One that denies would silently protect nothing.
+    /// Rejects a `Deny` that can never match, because it would silently protect nothing.
+    ///
+    /// # Errors
+    /// What was expected.
+    pub fn check_storable(&self) -> Result<(), String> {
+        if self.permission == Permission::Allow && self.has_valid_lengths() {
+            Ok(())
+        } else {
+            self.validate()
+        }
+    }
+
+    fn has_valid_lengths(&self) -> bool {
+        [&self.name, &self.user, &self.host]
+            .iter()
+            .all(|one| (1..=MAX_NAME_BYTES).contains(&one.len()))
+    }
+
+    /// Rejects any ACL that can never match.
     ///
     /// # Errors
     /// What was expected.
@@ -204,7 +222,7 @@ impl Acl {
         let Self { kind, name, pattern, user, host, .. } = self;
         let is_all = *pattern == Pattern::Literal && name == ANYBODY;
         let is_legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-        Err(if [name, user, host].iter().any(|one| !(1..=MAX_NAME_BYTES).contains(&one.len())) {
+        Err(if !self.has_valid_lengths() {
             format!("names in an ACL must be 1 to {MAX_NAME_BYTES} bytes, or `*`")
         } else if host != ANYBODY && Hosts::parse(host).is_none() {
             format!("host {host:?}: expected an IP address, a range such as 10.0.0.0/8, or `*`")

@@ -2,6 +2,7 @@
 
 use crate::admin::NodeSettings;
 use crate::auth::{Authorizer, Principal, Session};
+use crate::clients::Clients;
 use crate::connection::{Budget, Connection};
 use crate::group::{GroupCoordinator, LagHistory, LagMeter};
 use crate::log::Partitions;
@@ -42,6 +43,7 @@ pub struct Broker {
     pub(crate) authorizer: Arc<Authorizer>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) metrics: Arc<RequestMetrics>,
+    pub(crate) clients: Arc<Clients>,
     pub(crate) tracer: Tracer,
     pub(crate) groups: GroupCoordinator,
     pub(crate) lags: LagMeter,
@@ -83,7 +85,12 @@ impl Broker {
             authorizer: Arc::clone(&self.authorizer),
             listener: session.map(|session| Arc::clone(&session.listener().name)),
             connection,
+            client: None,
         }
+    }
+
+    pub fn clients(&self) -> &Arc<Clients> {
+        &self.clients
     }
 
     pub fn authorizer(&self) -> &Arc<Authorizer> {
@@ -149,6 +156,17 @@ impl Broker {
 
     pub fn catalog(&self) -> Catalog {
         Catalog(self.metadata.image())
+    }
+
+    /// A snapshot with every change committed so far.
+    pub async fn current_catalog(&self, deadline: Instant) -> Result<Catalog, ApiError> {
+        self.metadata.current_image(deadline).await.map(Catalog)
+    }
+
+    /// The log start offset of a partition that this node leads.
+    pub fn log_start(&self, topic: &str, partition: u32) -> Option<u64> {
+        let id = self.catalog().partition_id(topic, partition)?;
+        Some(self.replicas.status(id)?.leading()?.log_start)
     }
 
     pub fn watch_catalog(&self) -> CatalogWatch {

@@ -2,8 +2,10 @@
 
 use ottla_metadata::image::Image;
 pub use ottla_metadata::image::{Broker as NodeInfo, Partition, Topic};
-use ottla_metadata::records::{FeatureLevel, OptionEntry};
-use ottla_proto::{DirectoryId, NodeId, PartitionId, STANDARD_BATCH_BYTES, TopicId};
+use ottla_metadata::records::{ConfigResource, FeatureLevel, OptionEntry, TopicConfig};
+use ottla_proto::v1::ErrorReason;
+use ottla_proto::{ApiError, DirectoryId, NodeId, PartitionId, STANDARD_BATCH_BYTES, TopicId};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -20,6 +22,13 @@ impl Catalog {
         self.0.topics.get(&id)
     }
 
+    /// Fails with `UNKNOWN_TOPIC`.
+    pub fn topic_name(&self, id: TopicId) -> Result<String, ApiError> {
+        let unknown =
+            || ApiError::new(ErrorReason::UnknownTopic, format!("no topic has the id {id}"));
+        Ok(self.topic_by_id(id).ok_or_else(unknown)?.name.clone())
+    }
+
     /// The `max.message.bytes` of a topic that exists.
     pub fn max_message_bytes(&self, topic: &str) -> Option<usize> {
         self.topic(topic).map(|topic| topic.config.max_message_bytes as usize)
@@ -32,8 +41,16 @@ impl Catalog {
             && self.max_message_bytes(topic).is_none_or(|limit| bytes > limit)
     }
 
-    pub fn describe_options(&self, topic: &Topic) -> Vec<OptionEntry> {
-        self.0.describe_options(topic)
+    /// The options that a new topic would have. Empty if they are invalid.
+    pub fn describe_new_options(
+        &self,
+        set: &BTreeMap<String, String>,
+        replicas: usize,
+    ) -> Vec<OptionEntry> {
+        let defaults = self.0.settings_of(ConfigResource::Cluster).topics.options().clone();
+        let config =
+            TopicConfig::default().with_defaults(&defaults.into()).altered(set, &[].into());
+        config.map(|it| it.describe(Some(replicas))).unwrap_or_default()
     }
 
     /// The id of a partition that exists.

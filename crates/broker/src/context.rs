@@ -2,6 +2,7 @@
 
 use crate::NodeInfo;
 use crate::auth::{Authorizer, Permission, Principal};
+use crate::clients::{Client, Clients, Protocol, Reason};
 use crate::connection::{Charge, Connection};
 use crate::quotas::{Quota, QuotaAccount, Throttle};
 use ottla_access::{Operation, Resource, Rights};
@@ -23,9 +24,35 @@ pub struct RequestContext {
     pub(crate) listener: Option<Arc<str>>,
     /// Limits the memory of responses. The console's connections have no such limit.
     pub(crate) connection: Option<Arc<Connection>>,
+    /// `None` for nodes and the console.
+    pub(crate) client: Option<Arc<Client>>,
 }
 
 impl RequestContext {
+    /// Lists the caller among the node's clients. `software` has the form `name/version`.
+    #[must_use]
+    pub fn of_client(mut self, clients: &Arc<Clients>, protocol: Protocol, software: &str) -> Self {
+        self.client = self.connection.as_ref().map(|it| {
+            clients.identify(
+                it.session(),
+                protocol,
+                self.principal.name(),
+                self.client_id(),
+                software,
+            )
+        });
+        self
+    }
+
+    /// Counts, logs and lists a rejection.
+    pub fn record_rejection(&self, reason: Reason, message: &str) {
+        self.client.iter().for_each(|client| client.record_rejection(reason, message));
+    }
+
+    /// Records an error that no operation has returned, if it is a rejection.
+    pub fn record_error(&self, error: &ApiError) {
+        self.client.iter().for_each(|client| client.record_error(error));
+    }
     pub(crate) fn principal(&self) -> &Principal {
         &self.principal
     }
@@ -53,9 +80,14 @@ impl RequestContext {
         ShareUser { name, host: self.host(), has_password: user.is_some(), created_at }
     }
 
+    /// The name of the listener that the client came through.
+    pub fn listener(&self) -> &str {
+        self.listener.as_deref().unwrap_or(DEFAULT_LISTENER)
+    }
+
     /// A node's addresses on the listener that the client came through.
     pub fn addresses(&self, node: &NodeInfo) -> Addresses {
-        node.addresses(self.listener.as_deref().unwrap_or(DEFAULT_LISTENER))
+        node.addresses(self.listener())
     }
 
     /// The gRPC address of those.

@@ -14,6 +14,7 @@ pub mod auth;
 mod broker;
 mod bucket;
 mod catalog;
+pub mod clients;
 pub mod connection;
 mod context;
 mod forward;

@@ -57,7 +57,9 @@ impl Call<'_> {
 
     /// Runs another operation as part of this one, under its own policy.
     pub(crate) async fn run<O: Dispatch>(self, operation: O) -> Result<O::Response, ApiError> {
-        self.broker.call(self.context, operation, self.deadline).await
+        // Only the outer operation's error reaches the client.
+        let context = RequestContext { client: None, ..self.context.clone() };
+        self.broker.call(&context, operation, self.deadline).await
     }
 }
 
@@ -74,12 +76,15 @@ impl Broker {
     ) -> Result<O::Response, E> {
         let entry = operation.audit();
         let request = entry.as_deref().and_then(|entry| entry.split([' ', '(']).next());
-        self.authorizer.authorize_request(context.principal(), &operation.permission(), request)?;
+        self.authorizer
+            .authorize_request(context.principal(), &operation.permission(), request)
+            .inspect_err(|error| context.record_error(error))?;
         let call = Call { broker: self, context, deadline };
         let mut audit = PendingAudit { call, entry };
         let result = operation.dispatch(call, PhantomData).await;
+        let error: Option<ApiError> = result.as_ref().err().cloned().map(Into::into);
+        error.iter().for_each(|error| context.record_error(error));
         if let Some(entry) = audit.entry.take() {
-            let error: Option<ApiError> = result.as_ref().err().cloned().map(Into::into);
             // The client only fetched a fencing token, and will repeat the request with it.
             if error.as_ref().and_then(ApiError::fencing_token).is_none() {
                 call.audit(&entry, error.as_ref());

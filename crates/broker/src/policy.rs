@@ -112,6 +112,7 @@ policies! { op =>
     // Cluster
     v1::GetClusterInfoRequest: P::cluster(Describe), not_audited;
     v1::GetClusterHealthRequest: P::cluster(Describe), not_audited;
+    v1::ListClientsRequest: P::cluster(Describe), not_audited;
     v1::CheckRestartRequest: P::cluster(Describe), not_audited;
     v1::DescribeQuorumRequest: P::cluster(Describe), not_audited;
     v1::ListReassignmentsRequest: P::cluster(Describe), not_audited;
@@ -141,6 +142,7 @@ policies! { op =>
     );
     v1::DeleteUserRequest: P::cluster(Alter), audited;
     v1::AlterAclsRequest: P::cluster(Alter), audited("{}", describe_change(op));
+    CreateAcls: P::cluster(Alter), audited("{}", describe_change(&op.0));
     DeleteAcls<'_>: P::cluster(Alter), audited_inside;
 
     // Consumer groups

@@ -144,7 +144,7 @@ impl QuotaAccount {
         }
         let mut ledger = quotas.ledger.lock();
         let payer = ledger.quotas().payer(self.user.as_deref(), self.id());
-        Some(with_ledger(&mut ledger, payer, quotas.now()))
+        Some(with_ledger(&mut ledger, &payer, quotas.now()))
     }
 
     /// Counts a request whose bytes belong to the quota `bytes`. If the debt is too high, rejects

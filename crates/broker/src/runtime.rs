@@ -114,6 +114,7 @@ impl BrokerRuntime {
             partitions,
             quotas: options.quotas,
             metrics: Arc::default(),
+            clients: Arc::default(),
             tracer: options.tracer,
             groups,
             lag_history: Default::default(),

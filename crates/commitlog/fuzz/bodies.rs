@@ -35,11 +35,13 @@ fn readers_agree(input: &[u8]) {
     let bytes = Bytes::copy_from_slice(input);
     let headers = batch_headers(&bytes).filter_map(Result::ok).count();
     assert!(headers <= input.len() / HEADER_LEN);
-    let decoded: Result<Vec<Record>, FormatError> = decode_records(&bytes).collect();
+    decode_records(&bytes).for_each(drop);
     assert_eq!(ValidBatch::marker(bytes.clone()).is_ok(), is_marker(&bytes));
     let Ok(valid) = ValidBatch::new(bytes.clone(), input.len()) else {
         return;
     };
+    let bytes = Bytes::copy_from_slice(valid.as_bytes());
+    let decoded: Result<Vec<Record>, FormatError> = decode_records(&bytes).collect();
     let decoded = decoded.expect("what a leader takes can be read");
     let header = check_batch(&bytes).expect("what a leader takes a follower takes");
     assert_eq!(header, *valid.header());

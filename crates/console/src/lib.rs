@@ -74,7 +74,10 @@ impl Console {
         });
         let calls = Screened { inner: routes, broker: Arc::clone(&broker) };
         let calls = Timed { inner: calls, metrics: Arc::clone(broker.metrics()) };
-        let calls = Identified { inner: Forward { inner: calls, broker, peers }, authorizer };
+        let calls = Identified {
+            inner: Forward { inner: calls, broker: Arc::clone(&broker), peers },
+            broker,
+        };
         let calls = GrpcWebLayer::new().layer(calls);
         Router::new()
             .route_service("/{service}/{method}", calls)

@@ -33,6 +33,7 @@ pub(super) const FILES: &[(&str, &str, &str)] = files! {
     "autopilot.js": SCRIPT,
     "call.js": SCRIPT,
     "chart.js": SCRIPT,
+    "clients.js": SCRIPT,
     "cluster.js": SCRIPT,
     "deleted-topics.js": SCRIPT,
     "export.js": SCRIPT,

@@ -16,6 +16,7 @@ const PAGES = {
   queues: lazy("./queues.js", "queues"),
   mirrors: lazy("./mirrors.js", "mirrors"),
   autopilot: lazy("./autopilot.js", "autopilot"),
+  clients: lazy("./clients.js", "clients"),
   access: lazy("./access.js", "access"),
   audit: lazy("./audit.js", "audit"),
   reassignments: lazy("./reassignments.js", "reassignments"),
@@ -42,13 +43,13 @@ const TITLES = {
 };
 
 /** The navigation entry of each page that has none of its own. */
-const PARENTS = { autopilot: "cluster", nodes: "cluster", runbooks: "cluster", reassignments: "topics", "deleted-topics": "topics" };
+const PARENTS = { autopilot: "cluster", clients: "cluster", nodes: "cluster", runbooks: "cluster", reassignments: "topics", "deleted-topics": "topics" };
 
 let settings;
 let shown;
 
 /** The pages that need Describe on the cluster. */
-const OF_CLUSTER = ["cluster", "nodes", "autopilot", "mirrors", "access"];
+const OF_CLUSTER = ["cluster", "nodes", "autopilot", "clients", "mirrors", "access"];
 
 /** Whether the user has that permission. Undefined until a node has responded. */
 let seesCluster;

@@ -114,6 +114,7 @@ export async function cluster(page) {
       overview.view(nodes),
       table("Nodes", columns, info.nodes, { key: (one) => one.node_id }),
       h("p", {}, h("a", { href: "#/autopilot" }, "Autopilot"), ": healing, balancing, drains and maintenance"),
+      h("p", {}, h("a", { href: "#/clients" }, "Clients"), ": who is connected, and which requests were rejected"),
     ];
   });
   await page.repeat(REFRESH_MS, async () => {

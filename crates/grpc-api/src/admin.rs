@@ -40,6 +40,7 @@ service! {
         remove_node(v1::RemoveNodeRequest) -> v1::RemoveNodeResponse;
         replace_disk(v1::ReplaceDiskRequest) -> v1::ReplaceDiskResponse;
         drain_node(v1::DrainNodeRequest) -> v1::DrainNodeResponse;
+        list_clients(v1::ListClientsRequest) -> v1::ListClientsResponse;
         describe_autopilot(v1::DescribeAutopilotRequest) -> v1::DescribeAutopilotResponse;
         alter_autopilot(v1::AlterAutopilotRequest) -> v1::AlterAutopilotResponse;
         start_moves(v1::StartMovesRequest) -> v1::StartMovesResponse;

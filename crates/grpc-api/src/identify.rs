@@ -1,7 +1,10 @@
 //! A layer that authenticates requests, and restricts the internal services to nodes.
 
+use crate::service::client_labels;
 use futures::future::BoxFuture;
-use ottla_broker::auth::{Authorizer, NodeAuth, Session};
+use ottla_broker::Broker;
+use ottla_broker::auth::{NodeAuth, Session};
+use ottla_broker::clients::Protocol;
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason;
 use std::sync::Arc;
@@ -17,7 +20,7 @@ const INTERNAL_PREFIX: &str = "/ottla.internal.";
 #[derive(Clone)]
 pub struct Identified<S> {
     pub inner: S,
-    pub authorizer: Arc<Authorizer>,
+    pub broker: Arc<Broker>,
 }
 
 impl<S> Service<http::Request<Body>> for Identified<S>
@@ -43,15 +46,17 @@ where
             return Box::pin(async move { Ok(status.into_http()) });
         }
         // Health checks and reflection are open to everybody.
-        let is_open = self.authorizer.is_disabled() || request.uri().path().starts_with("/grpc.");
+        let is_open =
+            self.broker.authorizer().is_disabled() || request.uri().path().starts_with("/grpc.");
         let Some(session) = session.filter(|_| !is_open) else {
             return Box::pin(self.inner.call(request));
         };
-        let authorizer = Arc::clone(&self.authorizer);
+        let broker = Arc::clone(&self.broker);
         // Call the instance that was polled ready, not its clone.
         let replacement = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, replacement);
         Box::pin(async move {
+            let authorizer = broker.authorizer();
             let header = request.headers().get(http::header::AUTHORIZATION);
             let header = header.map(|header| header.as_bytes().to_vec());
             let principal = authorizer.identify(&session, header.as_deref()).await;
@@ -66,7 +71,14 @@ where
                     request.extensions_mut().insert(principal);
                     inner.call(request).await
                 }
-                Err(error) => Ok(Status::from(error).into_http()),
+                Err(error) => {
+                    let (id, software) = client_labels(request.headers());
+                    broker
+                        .clients()
+                        .identify(&session, Protocol::Grpc, "", id, software)
+                        .record_error(&error);
+                    Ok(Status::from(error).into_http())
+                }
             }
         })
     }

@@ -100,7 +100,7 @@ pub fn serve(
             let connection = Arc::clone(stream.connection());
             CoalescingWriter::new(KeepAliveStream::server(stream, KEEP_ALIVE), connection)
         });
-        let (metrics, authorizer) = (Arc::clone(broker.metrics()), Arc::clone(broker.authorizer()));
+        let metrics = Arc::clone(broker.metrics());
         Server::builder()
             // A connection's read buffer grows to twice its largest frame.
             .max_frame_size(HTTP2_FRAME_BYTES.min(max_window_bytes / 4))
@@ -113,9 +113,9 @@ pub fn serve(
             .http2_max_header_list_size(MAX_HEADER_BYTES)
             .http2_max_pending_accept_reset_streams(Some(MAX_CANCELLED_CALLS))
             .layer(layer_fn(move |inner| Timed { inner, metrics: Arc::clone(&metrics) }))
-            .layer(layer_fn(move |inner| Screened { inner, broker: Arc::clone(&broker) }))
+            .layer(layer_fn(|inner| Screened { inner, broker: Arc::clone(&broker) }))
             .layer(layer_fn(Limited))
-            .layer(layer_fn(move |inner| Identified { inner, authorizer: Arc::clone(&authorizer) }))
+            .layer(layer_fn(|inner| Identified { inner, broker: Arc::clone(&broker) }))
             .layer(ServerLayer)
             .add_routes(routes)
             .serve_with_incoming_shutdown(incoming, stop.cancelled_owned())

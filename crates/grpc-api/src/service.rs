@@ -2,6 +2,7 @@
 
 use crate::deadline;
 use ottla_broker::auth::{Principal, Session};
+use ottla_broker::clients::Protocol;
 use ottla_broker::{Broker, Dispatch, RequestContext};
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, CLIENT_ID_HEADER};
@@ -29,13 +30,20 @@ impl Api {
     pub(crate) fn context<T>(&self, request: &Request<T>) -> RequestContext {
         let extensions = request.extensions();
         let principal = extensions.get::<Arc<Principal>>().cloned();
-        let client_id = request.metadata().get(CLIENT_ID_HEADER).and_then(|id| id.to_str().ok());
-        self.broker.context(
+        let (client_id, software) = client_labels(request.metadata().as_ref());
+        let context = self.broker.context(
             principal.unwrap_or_else(Principal::anonymous),
-            client_id.unwrap_or_default(),
+            client_id,
             extensions.get::<Arc<Session>>().map(|session| &**session),
             extensions.get().cloned(),
-        )
+        );
+        // Without access control, only this distinguishes a node from a client.
+        let is_node = client_id.is_empty() && software.starts_with("ottla/");
+        if is_node {
+            context
+        } else {
+            context.of_client(self.broker.clients(), Protocol::Grpc, software)
+        }
     }
 
     /// Translates a request into an operation, and runs it.
@@ -97,6 +105,12 @@ impl Api {
         });
         ReceiverStream::new(receiver)
     }
+}
+
+/// The client id and the user agent of a request.
+pub(crate) fn client_labels(headers: &http::HeaderMap) -> (&str, &str) {
+    let text = |name| headers.get(name).and_then(|it| it.to_str().ok()).unwrap_or_default();
+    (text(CLIENT_ID_HEADER), text("user-agent"))
 }
 
 pub(crate) fn shutting_down() -> Status {

@@ -122,6 +122,7 @@ impl ChannelOptions {
             format!("http://{host}:{port}")
         };
         let mut endpoint = Endpoint::from_shared(uri)
+            .and_then(|it| it.user_agent(concat!("ottla/", env!("CARGO_PKG_VERSION"))))
             .map_err(|_| ConnectError::InvalidHost(host.to_owned()))?
             .connect_timeout(self.connect_timeout);
         if let Some(KeepAlive { interval, .. }) = self.keep_alive {

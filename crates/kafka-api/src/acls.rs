@@ -3,7 +3,7 @@
 use super::Handler;
 use super::errors::{code_and_message, failed};
 use ottla_access::{ANYBODY, Acl, MAX_ACLS_AT_ONCE, Operation, Pattern, Permission, ResourceKind};
-use ottla_broker::admin::{DeleteAcls, ListAcls, acl_to_wire};
+use ottla_broker::admin::{CreateAcls, DeleteAcls, ListAcls, acl_to_wire};
 use ottla_kafka::messages::*;
 use ottla_proto::ApiError;
 use ottla_proto::v1;
@@ -51,9 +51,13 @@ impl Handler {
         while creations.peek().is_some() {
             let acls: Vec<_> = creations.by_ref().take(MAX_ACLS_AT_ONCE).map(created).collect();
             let add = acls.iter().flatten().map(acl_to_wire).collect();
-            let failed = self.call(v1::AlterAclsRequest { add, ..Default::default() }).await.err();
+            let failed = self
+                .call(CreateAcls(v1::AlterAclsRequest { add, ..Default::default() }))
+                .await
+                .err();
             results.extend(acls.into_iter().map(|acl| {
-                let (error_code, error_message) = code_and_message(failed.clone().or(acl.err()));
+                let (error_code, error_message) =
+                    code_and_message(failed.clone().or_else(|| Some(self.rejected(acl.err()?))));
                 AclCreationResult { error_code, error_message }
             }));
         }
@@ -121,7 +125,7 @@ fn created(creation: AclCreation) -> Result<Acl, ApiError> {
         permission: Permission::of_code(creation.permission_type)
             .ok_or_else(|| unknown("the permission"))?,
     };
-    acl.validate().map(|()| acl).map_err(ApiError::invalid)
+    acl.check_storable().map(|()| acl).map_err(ApiError::invalid)
 }
 
 fn matching(acl: &Acl) -> MatchingAcl {

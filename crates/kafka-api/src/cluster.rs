@@ -1,48 +1,13 @@
-//! ApiVersions, Metadata and DescribeCluster.
+//! Metadata and DescribeCluster.
 
 use super::errors::code;
-use super::{Handler, Operations, epoch_number, int32, node_number, offset_number, unique};
+use super::{Handler, Operations, concurrently, epoch_number, int32, node_number, unique};
 use ottla_access::Resource;
 use ottla_broker::admin::{FindTopic, ListVisibleTopics, TopicRef, check_topic_name};
 use ottla_broker::{Catalog, Partition, Topic};
+use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::*;
-use ottla_kafka::{APIS, ErrorCode, Request};
 use ottla_proto::{NodeId, TopicId, is_internal_topic};
-
-/// A Kafka feature and its level. At level 2 each transaction has its own producer epoch, and
-/// clients do not add partitions explicitly (KIP-890).
-const TRANSACTION_VERSION: (&str, i16) = ("transaction.version", 2);
-
-/// The first version whose clients accept a minimum feature level of 0 (KAFKA-17011).
-const MIN_FEATURES_VERSION: i16 = 4;
-
-/// Responds to a supported version of ApiVersions.
-pub(super) fn api_versions_for(version: i16, catalog: &Catalog) -> ApiVersionsResponse {
-    let mut response = api_versions(true);
-    if version >= MIN_FEATURES_VERSION && catalog.supports_transactions() {
-        let (name, level) = TRANSACTION_VERSION;
-        let name = name.to_owned();
-        response.supported_features =
-            vec![SupportedFeature { name: name.clone(), min_version: 0, max_version: level }];
-        response.finalized_features =
-            vec![FinalizedFeature { name, max_version_level: level, min_version_level: level }];
-        response.finalized_features_epoch = offset_number(catalog.version());
-    }
-    response
-}
-
-/// Lists all APIs, or only ApiVersions with an error if the request's version is unsupported.
-pub(super) fn api_versions(is_supported: bool) -> ApiVersionsResponse {
-    let is_api_versions = |key: i16| key == ApiVersionsRequest::API.key;
-    let api_keys =
-        APIS.iter().filter(|api| is_supported || is_api_versions(api.key)).map(|api| ApiVersion {
-            api_key: api.key,
-            min_version: *api.versions.start(),
-            max_version: *api.versions.end(),
-        });
-    let error_code = if is_supported { ErrorCode::None } else { ErrorCode::UnsupportedVersion };
-    ApiVersionsResponse { error_code, api_keys: api_keys.collect(), ..Default::default() }
-}
 
 impl Handler {
     pub(super) async fn metadata(&self, request: MetadataRequest) -> MetadataResponse {
@@ -62,9 +27,8 @@ impl Handler {
         );
         let requested = request.topics.into_iter().flatten();
         let requested = unique(requested.map(|topic| (topic.name, topic.topic_id)).collect());
-        for (name, topic_id) in requested {
-            topics.push(self.topic(MetadataTopicName { name, topic_id }, creates).await);
-        }
+        let find = |(name, topic_id)| self.topic(MetadataTopicName { name, topic_id }, creates);
+        topics.extend(concurrently(Vec::from_iter(requested), find).await);
         for topic in
             topics.iter_mut().filter(|it| it.error_code != ErrorCode::TopicAuthorizationFailed)
         {

@@ -2,12 +2,14 @@
 
 use super::errors::code_and_message;
 use super::group_configs::GROUP;
-use super::options::{UNMAPPED_THROTTLES, broker_name, from_broker_name, kind, type_of};
+use super::options::{
+    UNMAPPED_THROTTLES, broker_name, from_broker_name, nearest_value, replace_deprecated, type_of,
+};
 use super::resources::{BROKER, BROKER_LOGGER, CLIENT_METRICS, TOPIC};
 use super::{Handler, repeated, split_duplicates, unique};
 use ottla_broker::admin::{
-    AlterConfigs, ConfigEdit, ConfigTarget, DEFAULT_REPLICATION_FACTOR, DescribeNodeConfig,
-    DescribeTopicConfig, OptionEntry, TopicSource,
+    AlterConfigs, ConfigEdit, ConfigTarget, DescribeNodeConfig, DescribeTopicConfig, OptionEntry,
+    TopicSource,
 };
 use ottla_kafka::messages::*;
 use ottla_proto::v1;
@@ -15,13 +17,18 @@ use ottla_proto::{ApiError, NodeId};
 use std::collections::BTreeMap;
 
 /// Kafka's config source codes.
-mod source {
-    pub(super) const TOPIC: i8 = 1;
-    pub(super) const NODE: i8 = 2;
-    pub(super) const CLUSTER: i8 = 3;
-    pub(super) const FILE: i8 = 4;
-    pub(super) const DEFAULT: i8 = 5;
+pub(super) mod source {
+    pub(crate) const TOPIC: i8 = 1;
+    pub(crate) const NODE: i8 = 2;
+    pub(crate) const CLUSTER: i8 = 3;
+    pub(crate) const FILE: i8 = 4;
+    pub(crate) const DEFAULT: i8 = 5;
+    pub(crate) const LOGGER: i8 = 6;
 }
+
+/// The only logger, and the node option that sets its level.
+const ROOT_LOGGER: &str = "root";
+const LOG_LEVEL: &str = "log_level";
 
 /// Kafka's operation codes for IncrementalAlterConfigs.
 const SET: i8 = 0;
@@ -56,6 +63,7 @@ impl Handler {
             if let Some(keys) = keys.filter(|keys| !keys.is_empty()) {
                 configs.retain(|config| keys.contains(&config.name));
             }
+            configs.iter_mut().for_each(|it| it.is_default = it.config_source == source::DEFAULT);
             if !request.include_documentation {
                 configs.iter_mut().for_each(|config| config.documentation = None);
             }
@@ -77,7 +85,20 @@ impl Handler {
         name: &str,
         with_synonyms: bool,
     ) -> Result<Vec<Config>, ApiError> {
-        if matches!(kind, BROKER_LOGGER | CLIENT_METRICS) {
+        if kind == BROKER_LOGGER {
+            let level = self
+                .broker_configs(node(name)?)
+                .await?
+                .into_iter()
+                .filter(|it| it.name == LOG_LEVEL);
+            return Ok(Vec::from_iter(level.map(|it| Config {
+                name: ROOT_LOGGER.to_owned(),
+                value: it.value.map(|it| it.to_uppercase()),
+                config_source: source::LOGGER,
+                ..Config::default()
+            })));
+        }
+        if kind == CLIENT_METRICS {
             // They have no options, but need the same permission as those of a broker.
             return self.broker_configs(None).await.map(|_| Vec::new());
         }
@@ -101,21 +122,14 @@ impl Handler {
     /// The options of a node with the defaults of all topics, or those set for the whole cluster.
     async fn broker_configs(&self, node: Option<NodeId>) -> Result<Vec<Config>, ApiError> {
         let mut cluster = self.call(DescribeNodeConfig { node: None, local: true }).await?;
-        if node.is_none() {
+        let Some(id) = node else {
             cluster.retain(|option| option.source() == v1::ConfigSource::Cluster);
             return Ok(cluster.into_iter().map(broker_config).collect());
-        }
+        };
         let own = self.call(DescribeNodeConfig { node, local: true }).await?;
         cluster.retain(|default| own.iter().all(|option| option.name != default.name));
         let mut configs: Vec<_> = own.into_iter().chain(cluster).map(broker_config).collect();
-        configs.push(Config {
-            name: "default.replication.factor".to_owned(),
-            value: Some(DEFAULT_REPLICATION_FACTOR.to_string()),
-            read_only: true,
-            config_source: source::DEFAULT,
-            config_type: kind::INT,
-            ..Config::default()
-        });
+        configs.extend(self.derived_options(id, &configs));
         Ok(configs)
     }
 
@@ -166,11 +180,13 @@ impl Handler {
                     let name = &resource_name;
                     return self.alter_group_configs(name, configs, replace, validate_only).await;
                 }
-                let target = target(resource_type, &resource_name)?;
+                let target =
+                    target(resource_type, &resource_name).map_err(|it| self.rejected(it))?;
                 self.call(AlterConfigs {
-                    edits: edits(&target, configs)?,
+                    edits: edits(resource_type, configs).map_err(|it| self.rejected(it))?,
                     target,
-                    replace,
+                    // The node's other options are no loggers.
+                    replace: replace && resource_type != BROKER_LOGGER,
                     validate_only,
                 })
                 .await
@@ -201,10 +217,7 @@ pub(super) fn topic_configs(options: Vec<OptionEntry>) -> Vec<Config> {
 fn target(kind: i8, name: &str) -> Result<ConfigTarget, ApiError> {
     match kind {
         TOPIC => Ok(ConfigTarget::Topic(name.to_owned())),
-        BROKER => node(name).map(ConfigTarget::Node),
-        BROKER_LOGGER => {
-            Err(ApiError::invalid("loggers cannot be changed: set the broker option log_level"))
-        }
+        BROKER | BROKER_LOGGER => node(name).map(ConfigTarget::Node),
         CLIENT_METRICS => Err(ApiError::invalid("client metrics (KIP-714) are not supported")),
         _ => Err(ApiError::invalid("only topics, brokers and groups have options")),
     }
@@ -249,19 +262,36 @@ fn set_synonyms(config: &mut Config, defaults: &[v1::ConfigOption]) {
 
 /// Translates changes to Ottla's option names, and drops throttles without a counterpart.
 fn edits(
-    target: &ConfigTarget,
+    resource_type: i8,
     configs: Vec<IncrementalConfig>,
 ) -> Result<BTreeMap<String, ConfigEdit>, ApiError> {
     let (configs, duplicates) = split_duplicates(configs, |config| config.name.clone());
     if !duplicates.is_empty() {
         return Err(repeated());
     }
-    let mut edits = BTreeMap::new();
+    let (mut edits, mut values) = (BTreeMap::new(), BTreeMap::new());
     for IncrementalConfig { name, config_operation, value } in
         configs.into_iter().filter(|config| !UNMAPPED_THROTTLES.contains(&config.name.as_str()))
     {
+        let (name, value) = match resource_type {
+            BROKER => (from_broker_name(&name).to_owned(), value),
+            BROKER_LOGGER if name == ROOT_LOGGER => {
+                (LOG_LEVEL.to_owned(), value.map(|it| it.to_lowercase().replace("fatal", "error")))
+            }
+            BROKER_LOGGER => {
+                return Err(ApiError::new(
+                    v1::ErrorReason::InvalidConfig,
+                    "the only logger is `root`",
+                ));
+            }
+            _ => (name, value),
+        };
         let edit = match (config_operation, value) {
-            (SET, Some(value)) => ConfigEdit::Set(value),
+            (SET, Some(value)) => {
+                let value = nearest_value(&name, value);
+                values.insert(name, value);
+                continue;
+            }
             (DELETE, _) => ConfigEdit::Delete,
             (APPEND, Some(item)) => ConfigEdit::Append(item),
             (SUBTRACT, Some(item)) => ConfigEdit::Subtract(item),
@@ -270,11 +300,9 @@ fn edits(
                 return Err(ApiError::invalid(message));
             }
         };
-        let name = match target {
-            ConfigTarget::Node(_) => from_broker_name(&name).to_owned(),
-            _ => name,
-        };
         edits.insert(name, edit);
     }
+    replace_deprecated(&mut values);
+    edits.extend(values.into_iter().map(|(name, value)| (name, ConfigEdit::Set(value))));
     Ok(edits)
 }

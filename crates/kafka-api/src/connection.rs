@@ -4,7 +4,6 @@ mod long_produce;
 
 use super::Handler;
 use super::abandoned::OnClose;
-use super::cluster::{api_versions, api_versions_for};
 use super::errors::{code, for_response};
 use super::fetch::FetchState;
 use super::produce::ProduceState;
@@ -12,12 +11,14 @@ use super::responses::ResponseQueue;
 use super::sasl::{Sasl, mechanisms};
 use super::shares::SharedSessions;
 use super::socket::Socket;
+use super::versions::unsupported_version;
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::future::ready;
 use futures::{FutureExt as _, StreamExt as _};
 use ottla_broker::Broker;
 use ottla_broker::auth::{Principal, Session};
+use ottla_broker::clients::{Protocol, Reason};
 use ottla_broker::connection::{ClientStream, Connection, LimitedListener};
 use ottla_broker::metrics::RequestKind;
 use ottla_kafka::messages::*;
@@ -35,7 +36,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// Kafka's default for `socket.request.max.bytes`.
-const MAX_REQUEST_BYTES: usize = 100 * 1024 * 1024;
+pub(super) const MAX_REQUEST_BYTES: usize = 100 * 1024 * 1024;
 
 /// The limit for a request that is read as a whole. Only a Produce request may be longer.
 const MAX_BUFFERED_REQUEST_BYTES: usize = STANDARD_MESSAGE_BYTES;
@@ -55,7 +56,7 @@ const STARTUP_WAIT: Duration = Duration::from_secs(2);
 enum CloseReason {
     #[error("{0}")]
     Io(#[from] io::Error),
-    #[error("malformed Kafka request: {0}")]
+    #[error("cannot read the request: {0}")]
     Malformed(#[from] Malformed),
     #[error("a request of {0} bytes is too large")]
     TooLarge(i32),
@@ -63,8 +64,10 @@ enum CloseReason {
     ProduceRejected,
     #[error("the response is too large")]
     ResponseTooLarge,
-    #[error("authentication is missing, failed or expired")]
+    #[error("the client has not logged in, or its login has expired")]
     Unauthenticated,
+    #[error("authentication failed")]
+    LoginFailed,
 }
 
 /// Serves until `stop`.
@@ -90,6 +93,8 @@ pub fn serve(
                 fetch: FetchState::default(),
                 sasl: Sasl::default(),
                 login_failed: false,
+                client_id: String::new(),
+                software: String::new(),
             };
             let broker = Arc::clone(&broker);
             tokio::spawn(async move {
@@ -101,11 +106,11 @@ pub fn serve(
                     biased;
                     () = broker.until_stale() => {}
                     ended = client.run(stream) => if let Err(error) = ended {
-                        tracing::debug!(%error, "a Kafka client's connection ends");
+                        client.record_close(&error);
                     },
                     () = stop.cancelled() => {}
                 }
-                client.handler(0, "").end_share_sessions().await;
+                client.handler(0).end_share_sessions().await;
             });
         }
     })
@@ -122,6 +127,10 @@ struct Client {
     principal: Arc<Principal>,
     /// Whether authentication failed. The connection closes after that response.
     login_failed: bool,
+    /// From the latest request.
+    client_id: String,
+    /// `name/version`, if the client reports them (KIP-511).
+    software: String,
 }
 
 impl Client {
@@ -153,7 +162,7 @@ impl Client {
             let (frame, charge) =
                 socket.charged_frame(length, &self.connection.request_memory).await?;
             if self.sasl.is_raw() {
-                let token = self.log_in(&frame).await.map_err(|_| CloseReason::Unauthenticated)?;
+                let token = self.log_in(&frame).await.map_err(|_| CloseReason::LoginFailed)?;
                 let length = (token.len() as u32).to_be_bytes();
                 responses
                     .push(ready(Ok(vec![[&length[..], &token].concat().into()])).boxed())
@@ -161,17 +170,14 @@ impl Client {
                 continue;
             }
             let (header, body) = header(frame)?;
-            if !self.is_admitted(header.api_key) {
-                return Err(CloseReason::Unauthenticated);
-            }
+            self.admit(&header)?;
             let is_large = [ProduceRequest::API, JoinGroupRequest::API, SyncGroupRequest::API]
                 .iter()
                 .any(|api| api.key == header.api_key);
             if length > MAX_CONTROL_REQUEST_BYTES && !is_large {
                 return Err(CloseReason::TooLarge(announced));
             }
-            let handler =
-                self.handler(header.version, header.client_id.as_deref().unwrap_or_default());
+            let handler = self.handler(header.version);
             let request = match AnyRequest::decode(&header, body) {
                 Ok(AnyRequest::ProduceRequest(request)) => {
                     let response = self.produce(&header, request, &handler).await;
@@ -201,10 +207,48 @@ impl Client {
             }
             responses.push(ready(Ok(response)).boxed()).await;
             if self.login_failed {
-                return Err(CloseReason::Unauthenticated);
+                return Err(CloseReason::LoginFailed);
             }
         }
         Ok(())
+    }
+
+    /// The client sees only a closed connection, so the operator must be able to see why.
+    fn record_close(&self, error: &CloseReason) {
+        /// A TLS handshake, read as the upper half of a length.
+        const TLS_HANDSHAKE: i32 = 0x1603;
+        let (context, message) = (self.handler(0).context, error.to_string());
+        match error {
+            CloseReason::Malformed(Malformed::Unknown { .. }) => {
+                context.record_rejection(Reason::UNSUPPORTED_REQUEST, &message)
+            }
+            CloseReason::TooLarge(length) if length >> 16 == TLS_HANDSHAKE => {
+                context.record_rejection(Reason::MALFORMED_REQUEST, "the listener does not use TLS")
+            }
+            CloseReason::TooLarge(_) if self.client_id.is_empty() => {
+                context.record_rejection(Reason::MALFORMED_REQUEST, &message)
+            }
+            CloseReason::TooLarge(_)
+            | CloseReason::ResponseTooLarge
+            | CloseReason::Malformed(Malformed::TooMany(_)) => {
+                context.record_rejection(Reason::REQUEST_TOO_LARGE, &message)
+            }
+            CloseReason::Malformed(_) => {
+                context.record_rejection(Reason::MALFORMED_REQUEST, &message)
+            }
+            CloseReason::Unauthenticated => {
+                context.record_error(&ApiError::new(ErrorReason::AuthenticationFailed, message))
+            }
+            // The last two are already recorded.
+            CloseReason::Io(_) | CloseReason::ProduceRejected | CloseReason::LoginFailed => {
+                tracing::debug!(%error, "a Kafka client's connection ends")
+            }
+        }
+    }
+
+    fn admit(&mut self, header: &RequestHeader) -> Result<(), CloseReason> {
+        header.client_id.as_deref().unwrap_or_default().clone_into(&mut self.client_id);
+        self.is_admitted(header.api_key).then_some(()).ok_or(CloseReason::Unauthenticated)
     }
 
     /// Whether the client's login, or its lack of one, allows a request.
@@ -218,10 +262,12 @@ impl Client {
                 || authorizer.admit(self.session(), principal).is_ok())
     }
 
-    fn handler(&self, version: i16, client_id: &str) -> Handler {
+    fn handler(&self, version: i16) -> Handler {
         let (principal, connection) = (Arc::clone(&self.principal), Arc::clone(&self.connection));
-        let context =
-            self.broker.context(principal, client_id, Some(self.session()), Some(connection));
+        let context = self
+            .broker
+            .context(principal, &self.client_id, Some(self.session()), Some(connection))
+            .of_client(self.broker.clients(), Protocol::Kafka, &self.software);
         Handler {
             broker: Arc::clone(&self.broker),
             context,
@@ -245,15 +291,22 @@ impl Client {
     /// Processes one SASL message. The last one changes the principal.
     async fn log_in(&mut self, message: &[u8]) -> Result<Vec<u8>, ApiError> {
         let authorizer = self.broker.authorizer();
-        let (response, principal) =
-            self.sasl.next(authorizer, self.connection.session(), message).await?;
+        let (response, principal) = self
+            .sasl
+            .next(authorizer, self.connection.session(), message)
+            .await
+            .map_err(|error| self.handler(0).rejected(error))?;
         if let Some(principal) = principal {
             // The connection's sessions and leases belong to its first user (KIP-368).
             if self.principal.has_logged_in() && principal.name() != self.principal.name() {
                 let message = "a connection cannot reauthenticate as another user";
-                return Err(ApiError::new(ErrorReason::AuthenticationFailed, message));
+                return Err(self
+                    .handler(0)
+                    .rejected(ApiError::new(ErrorReason::AuthenticationFailed, message)));
             }
             self.principal = principal;
+            // An idle client is listed as its user, too.
+            self.handler(0);
         }
         Ok(response)
     }
@@ -273,7 +326,7 @@ impl Client {
                 ..Default::default()
             },
             // Clients treat any error code as wrong credentials, but retry after a disconnect.
-            Err(error) if error.is_retriable() => return Err(CloseReason::Unauthenticated),
+            Err(error) if error.is_retriable() => return Err(CloseReason::LoginFailed),
             Err(error) => {
                 self.login_failed = true;
                 SaslAuthenticateResponse {
@@ -296,6 +349,12 @@ impl Client {
         let offered = mechanisms(self.broker.authorizer(), self.session());
         let is_known = self.sasl.choose(&request.mechanism, version, &offered);
         self.login_failed = !is_known;
+        if !is_known {
+            let message = format!("the listener offers {offered:?}, not {:?}", request.mechanism);
+            self.handler(version)
+                .context
+                .record_error(&ApiError::new(ErrorReason::AuthenticationFailed, message));
+        }
         let error_code =
             if is_known { ErrorCode::None } else { ErrorCode::UnsupportedSaslMechanism };
         SaslHandshakeResponse { error_code, mechanisms: offered }
@@ -311,7 +370,7 @@ impl Client {
         let request = match request {
             // Report the supported versions in a version 0 response.
             Err(Malformed::Unknown { api_key, .. }) if api_key == ApiVersionsRequest::API.key => {
-                let encoded = encode_response::<ApiVersionsRequest>(id, 0, &api_versions(false));
+                let encoded = encode_response::<ApiVersionsRequest>(id, 0, &unsupported_version());
                 return encoded.ok_or(CloseReason::ResponseTooLarge);
             }
             request => request?,
@@ -337,8 +396,12 @@ impl Client {
                         let response = self.authenticate(request).await?;
                         encode_response::<SaslAuthenticateRequest>(id, version, &response)
                     }
-                    AnyRequest::ApiVersionsRequest(_) => {
-                        let response = api_versions_for(version, &self.broker.catalog());
+                    AnyRequest::ApiVersionsRequest(request) => {
+                        let name = &request.client_software_name;
+                        if !name.is_empty() {
+                            self.software = format!("{name}/{}", request.client_software_version);
+                        }
+                        let response = self.handler(version).api_versions(&request);
                         encode_response::<ApiVersionsRequest>(id, version, &response)
                     }
                     $(AnyRequest::$request(request) => {

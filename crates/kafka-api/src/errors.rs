@@ -87,6 +87,11 @@ pub(super) fn code(error: &ApiError) -> E {
     }
 }
 
+/// [`code`] for a topic that may have been requested by id.
+pub(super) fn of_topic(error: &ApiError, is_by_id: bool) -> E {
+    if is_by_id && error.reason == R::UnknownTopic { E::UnknownTopicId } else { code(error) }
+}
+
 /// The code and the message of an optional error.
 pub(super) fn code_and_message(error: Option<ApiError>) -> (E, Option<String>) {
     error.map_or((E::None, None), |error| (code(&error), Some(error.message)))

@@ -3,7 +3,7 @@
 //! A session belongs to its connection, which has at most one. Clients start a new session when
 //! they reconnect or get an error, and keep sending full requests if they are given none.
 
-use super::errors::code;
+use super::errors::{code, of_topic};
 use super::fetch_window::FetchWindow;
 use super::{
     Handler, expected_epoch, fetch_deadline, int32, isolation, node_number, offset_number,
@@ -11,9 +11,9 @@ use super::{
 use ottla_broker::log::{
     self, FetchMany, FetchParams, FetchSession, Isolation, PartitionResult, ReadFrom, Redirects,
 };
-use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::*;
-use ottla_proto::{ApiError, v1};
+use ottla_kafka::{ErrorCode, Request as _};
+use ottla_proto::{TopicId, v1};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -40,6 +40,7 @@ struct CachedSession {
     id: i32,
     /// Expected in the next request.
     epoch: i32,
+    is_by_id: bool,
     session: FetchSession,
 }
 
@@ -51,12 +52,16 @@ impl Handler {
     ) -> FetchResponse {
         let failed = |error_code| FetchResponse { error_code, ..Default::default() };
         let epoch = request.session_epoch;
+        let is_by_id = self.version > FetchRequest::API.newest_by_name();
         let is_full = matches!(epoch, INITIAL_EPOCH | FINAL_EPOCH);
         let named =
             cached.take_if(|known| known.id == request.session_id || epoch == INITIAL_EPOCH);
         let (id, mut session) = match named.filter(|_| !is_full) {
             None if is_full => (rand::random_range(1..=i32::MAX), FetchSession::default()),
             None => return failed(ErrorCode::FetchSessionIdNotFound),
+            Some(known) if known.is_by_id != is_by_id => {
+                return failed(ErrorCode::FetchSessionTopicIdError);
+            }
             Some(known) if known.epoch == epoch => (known.id, known.session),
             Some(known) => {
                 *cached = Some(known);
@@ -64,13 +69,15 @@ impl Handler {
             }
         };
         let isolation = isolation(request.isolation_level);
-        for FetchTopic { name, partitions } in &request.topics {
-            partitions.iter().for_each(|one| session.update(requested(name, one, isolation)));
+        for FetchTopic { name, topic_id, partitions } in &request.topics {
+            let id = self.requested_id::<FetchRequest>(*topic_id);
+            partitions.iter().for_each(|one| session.update(requested(name, id, one, isolation)));
         }
-        for ForgottenTopic { name, partitions } in
+        for ForgottenTopic { name, topic_id, partitions } in
             request.forgotten_topics.iter().filter(|_| !is_full)
         {
-            partitions.iter().for_each(|index| session.remove(name, index.cast_unsigned()));
+            let id = self.requested_id::<FetchRequest>(*topic_id);
+            partitions.iter().for_each(|index| session.remove(id, name, index.cast_unsigned()));
         }
         let is_cached = epoch != FINAL_EPOCH && session.cache(&self.broker);
         if let Some((bytes, sent_at)) = last.take() {
@@ -90,7 +97,12 @@ impl Handler {
         // has to start with all of them.
         let is_kept = is_cached && (response.partitions.is_some() || !is_full);
         if is_kept {
-            *cached = Some(CachedSession { id, epoch: epoch.checked_add(1).unwrap_or(1), session });
+            *cached = Some(CachedSession {
+                id,
+                epoch: epoch.checked_add(1).unwrap_or(1),
+                is_by_id,
+                session,
+            });
         }
         FetchResponse {
             throttle_time_ms: int32(response.throttle_ms),
@@ -104,11 +116,15 @@ impl Handler {
 /// Nests adjacent partitions of a topic, and keeps their order.
 fn topics(results: Vec<PartitionResult>, isolation: Isolation) -> Vec<FetchedTopic> {
     let mut topics: Vec<FetchedTopic> = Vec::new();
-    for PartitionResult { topic, partition, result } in results {
+    for PartitionResult { topic, topic_id, partition, result } in results {
+        let result = result.map_err(|error| of_topic(&error, topic_id.is_some()));
+        let topic_id = topic_id.map_or([0; 16], |id| id.0.into_bytes());
         let partition = fetched(partition.cast_signed(), result, isolation);
-        match topics.last_mut().filter(|last| last.name == topic) {
+        match topics.last_mut().filter(|last| last.name == topic && last.topic_id == topic_id) {
             Some(last) => last.partitions.push(partition),
-            None => topics.push(FetchedTopic { name: topic, partitions: vec![partition] }),
+            None => {
+                topics.push(FetchedTopic { name: topic, topic_id, partitions: vec![partition] })
+            }
         }
     }
     topics
@@ -118,10 +134,15 @@ fn size(bytes: i32) -> usize {
     usize::try_from(bytes).unwrap_or(0)
 }
 
-fn requested(topic: &str, partition: &FetchPartition, isolation: Isolation) -> log::FetchPartition {
+fn requested(
+    topic: &str,
+    topic_id: Option<TopicId>,
+    partition: &FetchPartition,
+    isolation: Isolation,
+) -> log::FetchPartition {
     let params = FetchParams {
         topic: topic.to_owned(),
-        topic_id: None,
+        topic_id,
         // A negative index becomes one that no topic has.
         partition: partition.index.cast_unsigned(),
         // A negative offset is out of range in every log.
@@ -136,7 +157,7 @@ fn requested(topic: &str, partition: &FetchPartition, isolation: Isolation) -> l
 
 fn fetched(
     index: i32,
-    result: Result<log::FetchedPartition, ApiError>,
+    result: Result<log::FetchedPartition, ErrorCode>,
     isolation: Isolation,
 ) -> FetchedPartition {
     let aborted = |one: &v1::AbortedTransaction| AbortedTransaction {
@@ -160,6 +181,6 @@ fn fetched(
             records: found.batches,
             ..empty
         },
-        Err(error) => FetchedPartition { error_code: code(&error), ..empty },
+        Err(error_code) => FetchedPartition { error_code, ..empty },
     }
 }

@@ -2,7 +2,7 @@
 
 use super::errors::{HIDDEN_TOPICS, of_coordinator, of_group};
 use super::shares::share_state;
-use super::{Handler, Operations, epoch_number, int32, java_address, unique};
+use super::{Handler, Operations, epoch_number, group_name, int32, java_address, unique};
 use bytes::Bytes;
 use ottla_access::Resource;
 use ottla_broker::group::{
@@ -54,7 +54,7 @@ impl Handler {
     ) -> Result<(i32, String, i32), ErrorCode> {
         let (node, _) = match key_type {
             0 => self
-                .call(FindCoordinator(CoordinatorKey::Group(key)))
+                .call(FindCoordinator(CoordinatorKey::Group(group_name(&key))))
                 .await
                 .map_err(|error| of_group(&error.into()))?,
             1 => self
@@ -128,11 +128,11 @@ impl Handler {
         let mut groups = Vec::new();
         for group_id in unique(request.groups) {
             let described = match self
-                .call(DescribeGroup(group_id.clone()))
+                .call(DescribeGroup(group_name(&group_id)))
                 .await
                 .map_err(|error| of_group(&error))
             {
-                Ok(found) => as_classic(found),
+                Ok(found) => DescribedGroup { group_id, ..as_classic(found) },
                 Err(error_code @ ErrorCode::GroupIdNotFound) if self.version >= 6 => {
                     let error_message = Some(format!("group `{group_id}` does not exist"));
                     let group_state = "Dead".to_owned();
@@ -206,18 +206,18 @@ impl Handler {
     pub(super) async fn delete_groups(&self, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
         let mut results = Vec::new();
         for group_id in request.group_names {
-            let deleted = self.call(v1::DeleteGroupRequest { group: group_id.clone() }).await;
+            let deleted = self.call(v1::DeleteGroupRequest { group: group_name(&group_id) }).await;
             let mut error_code = deleted.err().map_or(ErrorCode::None, |error| of_group(&error));
             if error_code == ErrorCode::GroupIdNotFound {
                 let deleted = self
                     .call(v1::DeleteShareGroupRequest {
-                        group: group_id.clone(),
+                        group: group_name(&group_id),
                         fencing_token: None,
                     })
                     .await;
                 error_code = deleted.err().map_or(ErrorCode::None, |error| of_coordinator(&error));
             }
-            results.push(DeletedGroup { group_id, error_code });
+            results.push(DeletedGroup { group_id, error_code, error_message: None });
         }
         DeleteGroupsResponse { throttle_time_ms: 0, results }
     }
@@ -247,7 +247,6 @@ fn as_classic(GroupDescription { consumer, classic, .. }: GroupDescription) -> D
             state => consumer_state(state),
         };
         return DescribedGroup {
-            group_id: consumer.group,
             group_state: state.to_owned(),
             protocol_type: CONSUMER.to_owned(),
             protocol_data: if consumer.members.is_empty() {
@@ -270,7 +269,6 @@ fn as_classic(GroupDescription { consumer, classic, .. }: GroupDescription) -> D
         member_assignment: one.assignment,
     };
     DescribedGroup {
-        group_id: consumer.group,
         group_state: classic_state(classic.state).to_owned(),
         protocol_type: classic.protocol_type,
         protocol_data: if is_stable { classic.protocol } else { String::new() },

@@ -6,6 +6,7 @@
 
 mod abandoned;
 mod acls;
+mod broker_options;
 mod cluster;
 mod committed;
 mod configs;
@@ -33,14 +34,17 @@ mod topic_partitions;
 mod topics;
 mod transactions;
 mod users;
+mod versions;
 
 pub use connection::serve;
 
+use futures::{StreamExt as _, stream::FuturesOrdered};
 use ottla_access::Resource;
 use ottla_broker::log::Isolation;
 use ottla_broker::{Broker, Dispatch, MAX_TIMEOUT, NodeInfo, RequestContext};
+use ottla_kafka::Request;
 use ottla_kafka::messages::NO_OPERATIONS;
-use ottla_proto::{ApiError, LeaderEpoch, NodeId};
+use ottla_proto::{ApiError, LeaderEpoch, NodeId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,6 +55,9 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The longest wait for records, whatever the client requests.
 const MAX_FETCH_WAIT: Duration = Duration::from_secs(60);
+
+/// Limits the memory for the items of one request.
+const CONCURRENT_ITEMS: usize = 64;
 
 /// Handles one request.
 struct Handler {
@@ -77,6 +84,25 @@ impl Handler {
         self.broker.call(&self.context, operation, deadline).await
     }
 
+    /// The id of a requested topic, if this version of `R` has ids instead of names.
+    fn requested_id<R: Request>(&self, id: [u8; 16]) -> Option<TopicId> {
+        TopicId::from_wire(&id).filter(|_| self.version > R::API.newest_by_name())
+    }
+
+    /// The name of a requested topic. Fails only for an unknown id.
+    fn requested_name<R: Request>(&self, name: &str, id: [u8; 16]) -> Result<String, ApiError> {
+        match self.requested_id::<R>(id) {
+            Some(id) => self.broker.catalog().topic_name(id),
+            None => Ok(name.to_owned()),
+        }
+    }
+
+    /// Records an error from the translation of a request. The broker records those of operations.
+    fn rejected(&self, error: ApiError) -> ApiError {
+        self.context.record_error(&error);
+        error
+    }
+
     /// The id, host and port of a node on the client's listener, if it has that listener.
     fn endpoint(&self, node: &NodeInfo) -> Option<(i32, String, i32)> {
         let (host, port) = self.context.addresses(node).kafka?;
@@ -91,6 +117,25 @@ impl Handler {
             _ => NO_OPERATIONS,
         }
     }
+}
+
+/// Processes items concurrently, so that they share round trips to the metadata quorum. The results
+/// keep their order.
+async fn concurrently<T, F: Future>(items: Vec<T>, process: impl Fn(T) -> F) -> Vec<F::Output> {
+    let (mut results, mut pending) = (Vec::new(), FuturesOrdered::new());
+    for item in items {
+        pending.push_back(process(item));
+        if pending.len() == CONCURRENT_ITEMS {
+            results.extend(pending.next().await);
+        }
+    }
+    results.append(&mut pending.collect().await);
+    results
+}
+
+/// Kafka stores offsets under an empty group id, which was once Java's default. Here it is an alias.
+fn group_name(id: &str) -> String {
+    if id.is_empty() { "__unnamed" } else { id }.to_owned()
 }
 
 /// Nests items under their topics, as most responses do.
@@ -135,10 +180,10 @@ fn repeated() -> ApiError {
     ApiError::invalid("duplicate entry in the request")
 }
 
-/// Converts a request's timeout to a deadline.
+/// Converts a request's timeout to a deadline. Some clients leave it at 0.
 fn deadline(timeout_ms: i32) -> Instant {
-    let timeout = Duration::from_millis(u64::try_from(timeout_ms).unwrap_or_default());
-    Instant::now() + timeout.clamp(Duration::from_millis(1), MAX_TIMEOUT)
+    let timeout = u64::try_from(timeout_ms).ok().filter(|ms| *ms > 0).map(Duration::from_millis);
+    Instant::now() + timeout.unwrap_or(DEFAULT_TIMEOUT).min(MAX_TIMEOUT)
 }
 
 /// Nodes with a Kafka listener have ids that fit. -1 means none.

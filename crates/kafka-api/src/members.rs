@@ -47,7 +47,7 @@ impl Handler {
         let join = members::Join {
             new_id: format!(
                 "{}-{}",
-                member_id_prefix(self.context.client_id()),
+                short_client_id(self.context.client_id()),
                 RequestId::random().0
             ),
             member: request.member_id.clone(),
@@ -160,7 +160,11 @@ impl Handler {
             "" => RequestId::random().0.to_string(),
             known => known.to_owned(),
         };
-        let beat = heartbeat(request, member_id.clone(), self.context.client_id().to_owned());
+        let beat = heartbeat(
+            request,
+            member_id.clone(),
+            short_client_id(self.context.client_id()).to_owned(),
+        );
         let response = ConsumerGroupHeartbeatResponse {
             member_id: Some(member_id),
             member_epoch: epoch,
@@ -282,7 +286,7 @@ fn partitions_of_topic(topic: v1::TopicPartitions) -> TopicPartitions {
     }
 }
 
-/// Truncates a client id for use as the prefix of a member id, which every response repeats.
-fn member_id_prefix(client_id: &str) -> &str {
+/// Truncates a client id that records or responses repeat.
+fn short_client_id(client_id: &str) -> &str {
     &client_id[..client_id.floor_char_boundary(MAX_CLIENT_ID_BYTES)]
 }

@@ -2,10 +2,10 @@
 
 use super::errors::code;
 use super::{
-    DEFAULT_TIMEOUT, Handler, deadline, epoch_number, expected_epoch, isolation, offset_number,
-    partition_index,
+    DEFAULT_TIMEOUT, Handler, concurrently, deadline, epoch_number, expected_epoch, isolation,
+    offset_number, partition_index,
 };
-use futures::future::join_all;
+use ottla_broker::clients::Reason;
 use ottla_broker::log::{self, EndOfEpoch, Isolation, ListOffset, OffsetPosition};
 use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::*;
@@ -28,26 +28,17 @@ const ALL_RECORDS: i64 = -1;
 /// The default for a request without a timeout.
 const DELETE_TIMEOUT_MS: i32 = 30_000;
 
-/// Limits the memory for one request's lookups.
-const CONCURRENT_LOOKUPS: usize = 64;
-
 /// Looks partitions up concurrently, so that they share a confirmation of their leadership. Each would
 /// otherwise cost a round trip to the metadata quorum.
 async fn per_partition<'a, P, F: Future>(
     topics: &'a [(String, Vec<P>)],
     look_up: impl Fn(&'a str, &'a P) -> F,
 ) -> Vec<(String, Vec<F::Output>)> {
-    let (mut results, mut pending) = (Vec::new(), Vec::new());
+    let mut items = Vec::new();
     for (topic, partitions) in topics {
-        for partition in partitions {
-            pending.push(look_up(topic, partition));
-            if pending.len() == CONCURRENT_LOOKUPS {
-                results.extend(join_all(std::mem::take(&mut pending)).await);
-            }
-        }
+        items.extend(partitions.iter().map(|it| (topic, it)));
     }
-    results.extend(join_all(pending).await);
-    let mut results = results.into_iter();
+    let mut results = concurrently(items, |(topic, it)| look_up(topic, it)).await.into_iter();
     topics
         .iter()
         .map(|(topic, partitions)| {
@@ -59,9 +50,7 @@ async fn per_partition<'a, P, F: Future>(
 impl Handler {
     pub(super) async fn list_offsets(&self, request: ListOffsetsRequest) -> ListOffsetsResponse {
         // Clients send their whole timeout, and need time to retry at another leader.
-        let latest = Instant::now() + DEFAULT_TIMEOUT;
-        let deadline =
-            if request.timeout_ms > 0 { deadline(request.timeout_ms).min(latest) } else { latest };
+        let deadline = deadline(request.timeout_ms).min(Instant::now() + DEFAULT_TIMEOUT);
         let (isolation, searching) = (isolation(request.isolation_level), &Mutex::new(()));
         let topics = Vec::from_iter(request.topics.into_iter().map(|it| (it.name, it.partitions)));
         let listed = per_partition(&topics, |topic, requested| async move {
@@ -102,6 +91,7 @@ impl Handler {
             0.. => OffsetPosition::Timestamp(requested.timestamp),
             other => {
                 let message = format!("offset lookup by timestamp {other} is not supported");
+                self.context.record_rejection(Reason::UNSUPPORTED_REQUEST, &message);
                 return Err(ApiError::new(R::FeatureLevelTooLow, message));
             }
         };
@@ -119,6 +109,12 @@ impl Handler {
             offset, timestamp_ms, leader_epoch, local_start, remote_end, ..
         } = self.call_until(list, deadline).await?;
         let listed = ListedOffset { index: requested.index, ..ListedOffset::default() };
+        if self.version == 0 {
+            // Kafka returns the starts of segments, as an approximation of this offset.
+            let old_style_offsets =
+                Vec::from_iter((requested.max_num_offsets > 0).then(|| offset_number(offset)));
+            return Ok(ListedOffset { old_style_offsets, ..listed });
+        }
         let leader_epoch = epoch_number(leader_epoch.0);
         let offset = match (requested.timestamp, remote_end) {
             (EARLIEST_LOCAL, _) => local_start,
@@ -240,6 +236,6 @@ mod tests {
             running.set(running.get() - 1);
             *index
         });
-        assert_eq!((found.await, peak.get()), (topics.clone(), CONCURRENT_LOOKUPS));
+        assert_eq!((found.await, peak.get()), (topics.clone(), crate::CONCURRENT_ITEMS));
     }
 }

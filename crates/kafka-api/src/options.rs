@@ -4,11 +4,15 @@
 //! different names in Kafka's brokers, which tools rely on. Options that Kafka lacks keep their
 //! name.
 
+use ottla_broker::admin::{MAX_MAX_MESSAGE_BYTES, MIN_MAX_MESSAGE_BYTES, MIN_SEGMENT_BYTES};
+use std::collections::BTreeMap;
+
 /// Kafka's config type codes.
 pub(super) mod kind {
     pub(in super::super) const BOOLEAN: i8 = 1;
     pub(in super::super) const STRING: i8 = 2;
     pub(in super::super) const INT: i8 = 3;
+    pub(in super::super) const SHORT: i8 = 4;
     pub(in super::super) const LONG: i8 = 5;
     pub(in super::super) const DOUBLE: i8 = 6;
     pub(in super::super) const LIST: i8 = 7;
@@ -73,6 +77,32 @@ const OPTIONS: &[(&str, &str, i8)] = &[
 /// counterpart: Ottla throttles only on the leader.
 pub(super) const UNMAPPED_THROTTLES: [&str; 2] =
     ["follower.replication.throttled.rate", "replica.alter.log.dirs.io.max.bytes.per.second"];
+
+/// Kafka allows a wider range for some topic options. Such a value becomes the nearest valid one.
+pub(super) fn nearest_value(name: &str, value: String) -> String {
+    const MAX_INT: i64 = i32::MAX as i64;
+    match (name, value.trim().parse::<i64>()) {
+        ("max.message.bytes", Ok(bytes @ 0..=MAX_INT)) => {
+            bytes.clamp(MIN_MAX_MESSAGE_BYTES.into(), MAX_MAX_MESSAGE_BYTES.into()).to_string()
+        }
+        ("segment.bytes", Ok(bytes @ 14..)) => {
+            bytes.unsigned_abs().max(MIN_SEGMENT_BYTES).to_string()
+        }
+        ("retention.bytes", Ok(..0)) => "-1".to_owned(),
+        _ => value.trim().to_owned(),
+    }
+}
+
+/// In Kafka 3.9, a deprecated option is the default of its two successors (KIP-937).
+pub(super) fn replace_deprecated(options: &mut BTreeMap<String, String>) {
+    const DEPRECATED: &str = "message.timestamp.difference.max.ms";
+    if let Some(value) = options.get(DEPRECATED).filter(|it| it.parse() != Ok(i64::MAX)).cloned() {
+        options.remove(DEPRECATED);
+        for name in ["message.timestamp.before.max.ms", "message.timestamp.after.max.ms"] {
+            options.entry(name.to_owned()).or_insert_with(|| value.clone());
+        }
+    }
+}
 
 /// Maps Ottla's name to Kafka's broker name.
 pub(super) fn broker_name(name: &str) -> &str {

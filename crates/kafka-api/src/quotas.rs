@@ -13,6 +13,10 @@ use std::collections::BTreeMap;
 const CLIENT_ID: &str = "client-id";
 const USER: &str = "user";
 
+/// Kafka's other quotas. Setting one fails, because the cluster would only seem protected.
+const UNSUPPORTED: [&str; 3] =
+    ["request_percentage", "controller_mutation_rate", "connection_creation_rate"];
+
 /// Kafka's value for no limit.
 const UNLIMITED: f64 = i64::MAX as f64;
 
@@ -36,10 +40,14 @@ impl Handler {
             found.entry(id).or_default().push(value);
         }
         let is_selected = |id: &str| {
-            let strictly = !request.strict || !request.components.is_empty();
-            strictly && request.components.iter().all(|filter| matches(filter, id))
+            let parts = entity(id);
+            (!request.strict || parts.len() == request.components.len())
+                && request
+                    .components
+                    .iter()
+                    .all(|filter| parts.iter().any(|it| matches(filter, it)))
         };
-        let entry = |(id, values): (&str, _)| QuotaEntry { entity: vec![entity(id)], values };
+        let entry = |(id, values): (&str, _)| QuotaEntry { entity: entity(id), values };
         let entries = found.into_iter().filter(|(id, _)| is_selected(id)).map(entry).collect();
         DescribeClientQuotasResponse { entries: Some(entries), ..Default::default() }
     }
@@ -63,49 +71,68 @@ impl Handler {
         ops: &[QuotaOperation],
         validate_only: bool,
     ) -> Result<(), ApiError> {
-        let invalid = |message: String| ApiError::invalid(message);
-        let [QuotaEntity { entity_type, name }] = entity else {
-            return Err(invalid("a quota must apply to one client id or one user".to_owned()));
-        };
-        let id = match (&**entity_type, name) {
-            (CLIENT_ID, Some(id)) if !id.starts_with(ClientQuotas::USER) => id.clone(),
-            (CLIENT_ID, None) => ClientQuotas::OTHERS.to_owned(),
-            (USER, Some(user)) => format!("{}{user}", ClientQuotas::USER),
-            _ => return Err(invalid(format!("quotas are not supported for this {entity_type}"))),
-        };
-        let mut changes = Vec::new();
+        let invalid = |message: String| self.rejected(ApiError::invalid(message));
+        let (id, mut changes) = (entry_name(entity), Vec::new());
         for QuotaOperation { key, value: Double(value), remove } in ops {
-            let quota = Quota::ALL.into_iter().find(|quota| quota.as_str() == key);
-            let quota = quota.ok_or_else(|| {
-                let known = Quota::ALL.map(Quota::as_str).join(", ");
-                invalid(format!("unknown quota `{key}`, expected one of {known}"))
-            })?;
+            let quota = match Quota::ALL.into_iter().find(|quota| quota.as_str() == key) {
+                Some(_) if id.is_none() => {
+                    return Err(invalid(format!("{key} applies to a user, a client id or both")));
+                }
+                Some(quota) => quota,
+                // Operators such as Strimzi remove every quota that is not set.
+                None if *remove && UNSUPPORTED.contains(&key.as_str()) => continue,
+                None => {
+                    let known = Quota::ALL.map(Quota::as_str).join(", ");
+                    return Err(invalid(format!("unknown quota `{key}`, expected one of {known}")));
+                }
+            };
             let number = match value {
                 _ if *remove => None,
                 value if *value >= UNLIMITED => Some(0),
-                value if *value >= 1.0 => Some(*value as u64),
+                value if *value >= 1.0 => Some(quota.least().max(*value as u64)),
                 _ => return Err(invalid(format!("{key} is {value}, expected more than 0"))),
             };
             changes.push((quota, number));
         }
-        self.call(AlterQuota { id, changes, validate_only }).await
+        self.call(AlterQuota { id: id.unwrap_or_default(), changes, validate_only }).await
     }
 }
 
-fn entity(id: &str) -> QuotaEntity {
-    if let Some(user) = id.strip_prefix(ClientQuotas::USER) {
-        return QuotaEntity { entity_type: USER.to_owned(), name: Some(user.to_owned()) };
+/// The name of an entity in `client_quotas`, if it is supported.
+fn entry_name(entity: &[QuotaEntity]) -> Option<String> {
+    let name = |kind| {
+        let part = entity.iter().find(|it| it.entity_type == kind)?;
+        Some(part.name.as_deref().unwrap_or(ClientQuotas::OTHERS)).filter(|it| !it.is_empty())
+    };
+    match (name(USER), name(CLIENT_ID), entity.len()) {
+        (None, Some(id), 1) if !id.starts_with(ClientQuotas::USER) => Some(id.to_owned()),
+        (Some(user), None, 1) => Some([ClientQuotas::USER, user].concat()),
+        (Some(user), Some(id), 2) => {
+            Some([ClientQuotas::USER, user, ClientQuotas::CLIENT, id].concat())
+        }
+        _ => None,
     }
-    let name = (id != ClientQuotas::OTHERS).then(|| id.to_owned());
-    QuotaEntity { entity_type: CLIENT_ID.to_owned(), name }
 }
 
-fn matches(filter: &QuotaFilter, id: &str) -> bool {
-    let QuotaEntity { entity_type, name } = entity(id);
+fn entity(entry: &str) -> Vec<QuotaEntity> {
+    let part = |kind: &str, name: &str| QuotaEntity {
+        entity_type: kind.to_owned(),
+        name: (name != ClientQuotas::OTHERS).then(|| name.to_owned()),
+    };
+    let Some(user) = entry.strip_prefix(ClientQuotas::USER) else {
+        return vec![part(CLIENT_ID, entry)];
+    };
+    match user.split_once(ClientQuotas::CLIENT) {
+        Some((user, id)) => vec![part(USER, user), part(CLIENT_ID, id)],
+        None => vec![part(USER, user)],
+    }
+}
+
+fn matches(filter: &QuotaFilter, QuotaEntity { entity_type, name }: &QuotaEntity) -> bool {
     let is_named = match filter.match_type {
-        0 => filter.name.is_some() && filter.name == name,
+        0 => filter.name.is_some() && filter.name == *name,
         1 => name.is_none(),
         _ => true,
     };
-    filter.entity_type == entity_type && is_named
+    filter.entity_type == *entity_type && is_named
 }

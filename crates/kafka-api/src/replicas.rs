@@ -54,6 +54,7 @@ impl Handler {
                 log_dir: disk.path,
                 topics: here.map(topic).collect(),
                 total_bytes: disk.total_bytes.map_or(-1, offset_number),
+                is_cordoned: false,
                 usable_bytes: disk.free_bytes.map_or(-1, offset_number),
             }
         });

@@ -2,15 +2,15 @@
 
 use super::configs::topic_configs;
 use super::errors::{code_and_message, failed};
-use super::{Handler, deadline, partition_index, repeated, split_duplicates};
+use super::options::{nearest_value, replace_deprecated};
+use super::{Handler, concurrently, deadline, partition_index, repeated, split_duplicates};
 use ottla_access::{Operation, Resource};
 use ottla_broker::admin::DeleteTopicById;
 use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::*;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, TopicId, v1};
-use std::collections::BTreeSet;
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::Instant;
 
 impl Handler {
@@ -20,11 +20,12 @@ impl Handler {
         let (singles, duplicates) = split_duplicates(request.topics, |topic| topic.name.clone());
         let mut topics: Vec<_> =
             duplicates.into_iter().map(|name| reject(name, repeated())).collect();
-        for topic in singles {
+        let created = concurrently(singles, |topic| async move {
             let name = topic.name.clone();
             let created = self.create_topic(topic, request.validate_only, deadline).await;
-            topics.push(created.unwrap_or_else(|error| reject(name, error)));
-        }
+            created.unwrap_or_else(|error| reject(name, error))
+        });
+        topics.extend(created.await);
         CreateTopicsResponse { throttle_time_ms: 0, topics }
     }
 
@@ -46,13 +47,15 @@ impl Handler {
             number if number > 0 => Ok(number.unsigned_abs()),
             number => Err(ApiError::new(reason, format!("{number} {what}"))),
         };
-        let mut configs = HashMap::new();
+        let mut configs = BTreeMap::new();
         for TopicConfig { name, value } in topic.configs {
             let value = value.ok_or_else(|| {
                 ApiError::new(R::InvalidConfig, format!("{name} is null, expected a value"))
             })?;
+            let value = nearest_value(&name, value);
             configs.insert(name, value);
         }
+        replace_deprecated(&mut configs);
         let create = v1::CreateTopicRequest {
             partitions: number(topic.num_partitions, R::InvalidPartitions, "partitions")?,
             replication_factor: number(
@@ -60,7 +63,7 @@ impl Handler {
                 R::InvalidReplicationFactor,
                 "replicas",
             )?,
-            configs,
+            configs: configs.clone().into_iter().collect(),
             validate_only,
             assignments: topic.assignments.into_iter().map(assignment).collect(),
             name: topic.name,
@@ -71,13 +74,16 @@ impl Handler {
         let topic_id = topic.topic_id[..].try_into().unwrap_or_default();
         if !self.context.rights(Resource::topic(&topic.name)).has(Operation::DescribeConfigs) {
             let configs = Some(Vec::new());
-            return Ok(CreatedTopic { topic_id, configs, name: topic.name, ..Default::default() });
+            return Ok(CreatedTopic {
+                topic_id,
+                configs,
+                name: topic.name,
+                topic_config_error_code: ErrorCode::TopicAuthorizationFailed,
+                ..Default::default()
+            });
         }
-        // With `validate_only` the topic does not exist, and has no configs.
-        let catalog = self.broker.catalog();
-        let options = catalog.topic(&topic.name).map(|topic| catalog.describe_options(topic));
-        let configs = topic_configs(options.unwrap_or_default());
         let replicas = topic.partitions.first().map_or(0, |partition| partition.replicas.len());
+        let configs = topic_configs(self.broker.catalog().describe_new_options(&configs, replicas));
         Ok(CreatedTopic {
             topic_id,
             num_partitions: i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX),
@@ -100,21 +106,25 @@ impl Handler {
         };
         let (singles, duplicates) = split_duplicates(request.topics, |topic| topic.name.clone());
         results.extend(duplicates.into_iter().map(|name| outcome(name, Some(repeated()))));
-        for CreatePartitionsTopic { name, count, assignments } in singles {
-            let before = self.broker.catalog().topic(&name).map_or(0, |topic| topic.partitions);
-            let indexed = (before.cast_signed()..).zip(assignments.into_iter().flatten());
-            let create = v1::CreatePartitionsRequest {
-                name: name.clone(),
-                partitions: u32::try_from(count).unwrap_or_default(),
-                validate_only: request.validate_only,
-                assignments: indexed
-                    .map(|(index, one)| partition_replicas(index, one.broker_ids))
-                    .collect(),
-                ..Default::default()
-            };
-            let created = self.call_until(create, deadline).await;
-            results.push(outcome(name, created.err()));
-        }
+        let created = concurrently(
+            singles,
+            |CreatePartitionsTopic { name, count, assignments }| async move {
+                let before = self.broker.catalog().topic(&name).map_or(0, |topic| topic.partitions);
+                let indexed = (before.cast_signed()..).zip(assignments.into_iter().flatten());
+                let create = v1::CreatePartitionsRequest {
+                    name: name.clone(),
+                    partitions: u32::try_from(count).unwrap_or_default(),
+                    validate_only: request.validate_only,
+                    assignments: indexed
+                        .map(|(index, one)| partition_replicas(index, one.broker_ids))
+                        .collect(),
+                    ..Default::default()
+                };
+                let created = self.call_until(create, deadline).await;
+                outcome(name, created.err())
+            },
+        );
+        results.extend(created.await);
         CreatePartitionsResponse { throttle_time_ms: 0, results }
     }
 
@@ -136,21 +146,19 @@ impl Handler {
             .into_iter()
             .map(|(name, topic_id)| outcome(DeletableTopic { name, topic_id }, Some(repeated())))
             .collect();
-        for (topic, error_code) in singles {
+        let deleted = concurrently(singles, |(topic, error_code)| async move {
             let Some(name) = topic.name.clone() else {
-                responses.push(DeletedTopic { error_code, ..outcome(topic, None) });
-                continue;
+                return DeletedTopic { error_code, ..outcome(topic, None) };
             };
             let id = TopicId::from_wire(&topic.topic_id).filter(|_| error_code == ErrorCode::None);
-            responses.push(
-                match self.call_until(DeleteTopicById { name, id }, deadline).await.err() {
-                    Some(error) if id.is_none() && error.reason == R::UnknownTopic => {
-                        DeletedTopic { error_code, ..outcome(topic, None) }
-                    }
-                    error => outcome(topic, error),
-                },
-            );
-        }
+            match self.call_until(DeleteTopicById { name, id }, deadline).await.err() {
+                Some(error) if id.is_none() && error.reason == R::UnknownTopic => {
+                    DeletedTopic { error_code, ..outcome(topic, None) }
+                }
+                error => outcome(topic, error),
+            }
+        });
+        responses.extend(deleted.await);
         // A rejected client must not learn what it did not send: a topic's id, or a hidden name.
         for response in responses.iter_mut().filter(|one| one.error_code != ErrorCode::None) {
             if !ids.contains(&response.topic_id) {

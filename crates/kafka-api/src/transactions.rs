@@ -5,7 +5,7 @@
 //! effect in the next transaction.
 
 use super::errors::{code, of_coordinator, of_group};
-use super::{Handler, group_by_topic, int32, partition_index, unique};
+use super::{Handler, group_by_topic, group_name, int32, partition_index, unique};
 use ottla_broker::group::classic::Member;
 use ottla_broker::group::{AddOffsets, CommittedBy, Committer};
 use ottla_broker::transaction::{
@@ -105,8 +105,11 @@ impl Handler {
         request: AddOffsetsToTxnRequest,
     ) -> AddOffsetsToTxnResponse {
         let producer = Producer { id: request.producer_id, epoch: request.producer_epoch };
-        let add =
-            AddOffsets { id: request.transactional_id.into(), producer, group: request.group_id };
+        let add = AddOffsets {
+            id: request.transactional_id.into(),
+            producer,
+            group: group_name(&request.group_id),
+        };
         let error_code =
             self.call(add).await.err().map_or(ErrorCode::None, |error| of_group(&error.into()));
         AddOffsetsToTxnResponse { throttle_time_ms: 0, error_code }
@@ -133,13 +136,31 @@ impl Handler {
                 committed_offset: one.committed_offset,
                 committed_leader_epoch: one.committed_leader_epoch,
                 committed_metadata: one.committed_metadata,
+                ..Default::default()
             });
-            OffsetCommitTopic { name: topic.name, partitions: partitions.collect() }
+            OffsetCommitTopic {
+                name: topic.name,
+                topic_id: topic.topic_id,
+                partitions: partitions.collect(),
+            }
         });
         let topics = self
-            .commit(request.group_id, committer, Some((producer, transaction)), topics.collect())
+            .commit::<TxnOffsetCommitRequest>(
+                request.group_id,
+                committer,
+                Some((producer, transaction)),
+                topics.collect(),
+            )
             .await;
-        TxnOffsetCommitResponse { throttle_time_ms: 0, topics }
+        let topic = |CommittedTopic { name, topic_id, partitions }| TxnCommittedTopic {
+            name,
+            topic_id,
+            partitions,
+        };
+        TxnOffsetCommitResponse {
+            throttle_time_ms: 0,
+            topics: topics.into_iter().map(topic).collect(),
+        }
     }
 
     pub(super) async fn end_transaction(&self, request: EndTxnRequest) -> EndTxnResponse {

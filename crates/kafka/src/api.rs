@@ -37,6 +37,24 @@ impl Api {
         APIS.iter().find(|api| api.key == key && api.versions.contains(&version))
     }
 
+    /// The name of an API for messages, even if it is not supported.
+    #[must_use]
+    pub fn name_of(key: i16) -> String {
+        let api = APIS.iter().find(|api| api.key == key);
+        api.map_or_else(|| format!("API key {key}"), |api| api.name.to_owned())
+    }
+
+    /// The newest version that identifies topics by name. Later ones use ids (KIP-516).
+    #[must_use]
+    pub fn newest_by_name(&self) -> i16 {
+        match self.name {
+            "Produce" | "Fetch" => 12,
+            "OffsetCommit" | "OffsetFetch" => 9,
+            "TxnOffsetCommit" => 5,
+            _ => *self.versions.end(),
+        }
+    }
+
     pub(crate) fn is_flexible(&self, version: i16) -> bool {
         version >= self.flexible_from
     }
@@ -51,9 +69,8 @@ macro_rules! offered {
             type Response = $response;
         })*
 
-        /// Everything that is offered. The lowest versions are those of Kafka 4 (KIP-896): some
-        /// clients turn features off where a minimum is higher than they know it. The highest
-        /// are those before topic ids take the place of names.
+        /// The supported APIs, in the versions that Kafka 3.9 or 4.4 serves to clients. Fetch 0 to 3
+        /// are missing, because they return message formats 0 and 1.
         pub const APIS: &[Api] = &[$(<$request>::API),*];
 
         /// A request of any kind.
@@ -91,13 +108,13 @@ pub fn decode<R: Request>(version: i16, body: Bytes) -> Result<R, Malformed> {
 const NEVER: i16 = i16::MAX;
 
 offered! {
-    0 "Produce" 0..=12, 9 => ProduceRequest, ProduceResponse;
-    1 "Fetch" 4..=12, 12 => FetchRequest, FetchResponse;
-    2 "ListOffsets" 1..=11, 6 => ListOffsetsRequest, ListOffsetsResponse;
-    3 "Metadata" 0..=12, 9 => MetadataRequest, MetadataResponse;
-    8 "OffsetCommit" 2..=9, 8 => OffsetCommitRequest, OffsetCommitResponse;
-    9 "OffsetFetch" 1..=9, 6 => OffsetFetchRequest, OffsetFetchResponse;
-    10 "FindCoordinator" 0..=5, 3 => FindCoordinatorRequest, FindCoordinatorResponse;
+    0 "Produce" 0..=13, 9 => ProduceRequest, ProduceResponse;
+    1 "Fetch" 4..=18, 12 => FetchRequest, FetchResponse;
+    2 "ListOffsets" 0..=11, 6 => ListOffsetsRequest, ListOffsetsResponse;
+    3 "Metadata" 0..=13, 9 => MetadataRequest, MetadataResponse;
+    8 "OffsetCommit" 0..=10, 8 => OffsetCommitRequest, OffsetCommitResponse;
+    9 "OffsetFetch" 0..=10, 6 => OffsetFetchRequest, OffsetFetchResponse;
+    10 "FindCoordinator" 0..=6, 3 => FindCoordinatorRequest, FindCoordinatorResponse;
     11 "JoinGroup" 0..=9, 6 => JoinGroupRequest, JoinGroupResponse;
     12 "Heartbeat" 0..=4, 4 => HeartbeatRequest, HeartbeatResponse;
     13 "LeaveGroup" 0..=5, 4 => LeaveGroupRequest, LeaveGroupResponse;
@@ -105,27 +122,27 @@ offered! {
     15 "DescribeGroups" 0..=6, 5 => DescribeGroupsRequest, DescribeGroupsResponse;
     16 "ListGroups" 0..=5, 3 => ListGroupsRequest, ListGroupsResponse;
     17 "SaslHandshake" 0..=1, NEVER => SaslHandshakeRequest, SaslHandshakeResponse;
-    18 "ApiVersions" 0..=4, 3 => ApiVersionsRequest, ApiVersionsResponse;
-    19 "CreateTopics" 2..=7, 5 => CreateTopicsRequest, CreateTopicsResponse;
-    20 "DeleteTopics" 1..=6, 4 => DeleteTopicsRequest, DeleteTopicsResponse;
+    18 "ApiVersions" 0..=5, 3 => ApiVersionsRequest, ApiVersionsResponse;
+    19 "CreateTopics" 0..=7, 5 => CreateTopicsRequest, CreateTopicsResponse;
+    20 "DeleteTopics" 0..=6, 4 => DeleteTopicsRequest, DeleteTopicsResponse;
     21 "DeleteRecords" 0..=2, 2 => DeleteRecordsRequest, DeleteRecordsResponse;
     22 "InitProducerId" 0..=5, 2 => InitProducerIdRequest, InitProducerIdResponse;
-    23 "OffsetForLeaderEpoch" 2..=4, 4 =>
+    23 "OffsetForLeaderEpoch" 0..=4, 4 =>
         OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse;
     24 "AddPartitionsToTxn" 0..=3, 3 => AddPartitionsToTxnRequest, AddPartitionsToTxnResponse;
     25 "AddOffsetsToTxn" 0..=4, 3 => AddOffsetsToTxnRequest, AddOffsetsToTxnResponse;
     26 "EndTxn" 0..=5, 3 => EndTxnRequest, EndTxnResponse;
-    27 "WriteTxnMarkers" 1..=1, 1 => WriteTxnMarkersRequest, WriteTxnMarkersResponse;
-    28 "TxnOffsetCommit" 0..=5, 3 => TxnOffsetCommitRequest, TxnOffsetCommitResponse;
-    29 "DescribeAcls" 1..=3, 2 => DescribeAclsRequest, DescribeAclsResponse;
-    30 "CreateAcls" 1..=3, 2 => CreateAclsRequest, CreateAclsResponse;
-    31 "DeleteAcls" 1..=3, 2 => DeleteAclsRequest, DeleteAclsResponse;
-    32 "DescribeConfigs" 1..=4, 4 => DescribeConfigsRequest, DescribeConfigsResponse;
+    27 "WriteTxnMarkers" 0..=2, 1 => WriteTxnMarkersRequest, WriteTxnMarkersResponse;
+    28 "TxnOffsetCommit" 0..=6, 3 => TxnOffsetCommitRequest, TxnOffsetCommitResponse;
+    29 "DescribeAcls" 0..=3, 2 => DescribeAclsRequest, DescribeAclsResponse;
+    30 "CreateAcls" 0..=3, 2 => CreateAclsRequest, CreateAclsResponse;
+    31 "DeleteAcls" 0..=3, 2 => DeleteAclsRequest, DeleteAclsResponse;
+    32 "DescribeConfigs" 0..=4, 4 => DescribeConfigsRequest, DescribeConfigsResponse;
     33 "AlterConfigs" 0..=2, 2 => AlterConfigsRequest, AlterConfigsResponse;
-    35 "DescribeLogDirs" 1..=4, 2 => DescribeLogDirsRequest, DescribeLogDirsResponse;
+    35 "DescribeLogDirs" 0..=5, 2 => DescribeLogDirsRequest, DescribeLogDirsResponse;
     36 "SaslAuthenticate" 0..=2, 2 => SaslAuthenticateRequest, SaslAuthenticateResponse;
     37 "CreatePartitions" 0..=3, 2 => CreatePartitionsRequest, CreatePartitionsResponse;
-    42 "DeleteGroups" 0..=2, 2 => DeleteGroupsRequest, DeleteGroupsResponse;
+    42 "DeleteGroups" 0..=3, 2 => DeleteGroupsRequest, DeleteGroupsResponse;
     43 "ElectLeaders" 0..=2, 2 => ElectLeadersRequest, ElectLeadersResponse;
     44 "IncrementalAlterConfigs" 0..=1, 1 =>
         IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse;

@@ -64,6 +64,8 @@ fn first_version(api: &str, code: ErrorCode) -> i16 {
         // KIP-447
         ("OffsetFetch", UnstableOffsetCommit) => 7,
         ("TxnOffsetCommit", IllegalGeneration | UnknownMemberId | FencedInstanceId) => 3,
+        // KIP-516
+        ("Produce" | "Fetch", UnknownTopicId | FetchSessionTopicIdError) => 13,
         // KIP-588
         ("InitProducerId", ProducerFenced) => 4,
         ("AddPartitionsToTxn" | "AddOffsetsToTxn" | "EndTxn", ProducerFenced) => 2,
@@ -110,7 +112,7 @@ fn partition_api(api: &str, code: ErrorCode) -> Handling {
         // handle_Produce_error, handle_idempotent_Produce_error.
         ("Produce", _) => match code {
             LeaderNotAvailable | RequestTimedOut | CorruptMessage | ConcurrentTransactions => Retry,
-            NotEnoughReplicas | NotEnoughReplicasAfterAppend => Retry,
+            NotEnoughReplicas | NotEnoughReplicasAfterAppend | UnknownTopicId => Retry,
             InvalidTxnState | TransactionAbortable => Recover,
             MessageTooLarge | InvalidRecord | InvalidTimestamp | InvalidTopic => Report,
             InvalidRequiredAcks | UnsupportedCompressionType | InvalidRequest => Report,
@@ -129,6 +131,7 @@ fn partition_api(api: &str, code: ErrorCode) -> Handling {
         ("Fetch" | "ShareFetch", OffsetNotAvailable | UnknownTopicId) => Retry,
         ("Fetch" | "ShareFetch", CorruptMessage | UnknownServerError) => Report,
         ("Fetch", FetchSessionIdNotFound | InvalidFetchSessionEpoch) => Retry,
+        ("Fetch", FetchSessionTopicIdError) => Retry,
         ("Fetch", OffsetOutOfRange) => Recover,
         ("Fetch", _) => Unexpected,
 

@@ -100,6 +100,7 @@ codes! {
     UnacceptableCredential = 93,
     UnknownTopicId = 100,
     TransactionalIdNotFound = 105,
+    FetchSessionTopicIdError = 106,
     FencedMemberEpoch = 110,
     UnreleasedInstanceId = 111,
     UnsupportedAssignor = 112,
@@ -111,6 +112,7 @@ codes! {
     ShareSessionNotFound = 122,
     InvalidShareSessionEpoch = 123,
     InvalidRegularExpression = 128,
+    RebootstrapRequired = 129,
     ShareSessionLimitReached = 133,
 }
 

@@ -118,9 +118,9 @@ impl Nullable for String {
         if length > MAX_TEXT {
             return Err(Malformed::TextTooLong(length));
         }
-        let text = from.take(length)?;
-        let text = std::str::from_utf8(&text).map_err(|_| Malformed::NotText)?;
-        Ok(Some(text.to_owned()))
+        // Like Kafka, it replaces invalid UTF-8, which makes the text longer.
+        let text = String::from_utf8_lossy(&from.take(length)?).into_owned();
+        if text.len() > MAX_TEXT { Err(Malformed::TextTooLong(text.len())) } else { Ok(Some(text)) }
     }
 
     fn write(this: Option<&Self>, to: &mut Writer) {

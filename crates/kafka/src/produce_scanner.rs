@@ -12,13 +12,14 @@ pub struct ProduceScanner {
     topics_left: usize,
     partitions_left: usize,
     /// The topic of the previous partition.
-    topic: Option<String>,
+    topic: Option<(String, [u8; 16])>,
 }
 
 /// The fields before a partition's records.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ScannedPartition {
     pub topic: String,
+    pub topic_id: [u8; 16],
     pub index: i32,
     /// `None` if the records are null.
     pub records_len: Option<usize>,
@@ -68,13 +69,21 @@ impl ProduceScanner {
                 return Ok(None);
             }
             self.topics_left -= 1;
-            self.topic = Some(String::read(&mut from)?);
+            self.topic = Some(match self.version > ProduceRequest::API.newest_by_name() {
+                true => (String::new(), from.fixed()?),
+                false => (String::read(&mut from)?, [0; 16]),
+            });
             self.partitions_left = count(&mut from)?;
         }
         self.partitions_left -= 1;
         let (index, records_len) = (i32::read(&mut from)?, from.length(false)?);
         *window = from.rest();
-        Ok(self.topic.clone().map(|topic| ScannedPartition { topic, index, records_len }))
+        Ok(self.topic.clone().map(|(topic, topic_id)| ScannedPartition {
+            topic,
+            topic_id,
+            index,
+            records_len,
+        }))
     }
 }
 
@@ -101,7 +110,11 @@ mod tests {
             let of_topic = expected.iter().filter(|(topic, ..)| topic == name).cloned();
             let partitions =
                 of_topic.map(|(_, index, records)| ProducePartition { index, records });
-            ProduceTopic { name: name.to_owned(), partitions: partitions.collect() }
+            ProduceTopic {
+                name: name.to_owned(),
+                partitions: partitions.collect(),
+                topic_id: [name.as_bytes()[0]; 16],
+            }
         };
         for version in ProduceRequest::API.versions {
             let transactional_id = (version >= 3).then(|| "id".to_owned());
@@ -114,7 +127,9 @@ mod tests {
             assert_eq!(scanned, fields);
             let mut found = Vec::new();
             while let Some(one) = scanner.next_partition(&mut body).expect("well-formed") {
-                found.push((one.topic, one.index, one.records_len.map(|len| body.split_to(len))));
+                let topic =
+                    if version < 13 { one.topic } else { char::from(one.topic_id[0]).into() };
+                found.push((topic, one.index, one.records_len.map(|len| body.split_to(len))));
             }
             assert_eq!(found, expected, "version {version}");
         }

@@ -14,18 +14,14 @@ pub enum Malformed {
     Short { wanted: usize, left: usize },
     #[error("a variable-length integer is longer than 32 bits")]
     VarintTooLong,
-    #[error("a text is not UTF-8")]
-    NotText,
     #[error("a text of {0} bytes")]
     TextTooLong(usize),
     #[error("null where a value is needed")]
     Null,
-    #[error("a length of {0}")]
-    NegativeLength(i64),
     /// Elements that take much more memory than bytes.
     #[error("{0} more elements than a request of this length has room for")]
     TooMany(usize),
-    #[error("no request of kind {api_key} in version {version}")]
+    #[error("{} version {version} is not supported", crate::Api::name_of(*.api_key))]
     Unknown { api_key: i16, version: i16 },
 }
 
@@ -98,12 +94,7 @@ impl Reader {
         } else {
             i32::from_be_bytes(self.fixed()?).into()
         };
-        match length {
-            -1 => Ok(None),
-            length => {
-                usize::try_from(length).map(Some).map_err(|_| Malformed::NegativeLength(length))
-            }
-        }
+        Ok(usize::try_from(length).ok())
     }
 
     /// An array; `None` for null.

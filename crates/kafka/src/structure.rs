@@ -1,18 +1,23 @@
 //! The table form of structures: each field with the versions that have it, and with the value
 //! that it has in all others.
 
-/// `field: Type [versions] = default`, both of the last optional.
+/// `field: Type [versions] = default`, where the last two are optional. Tagged fields come last, and
+/// start with `@tag`.
 macro_rules! structures {
     ($($(#[$doc:meta])* $name:ident {
         $($(#[$note:meta])* $field:ident: $type:ty $([$versions:expr])? $(= $default:expr)?,)*
+        $(@$tag:literal $tagged:ident: $tagged_type:ty [$tagged_in:expr] $(= $absent:expr)?,)*
     })*) => { $(
         $(#[$doc])*
         #[derive(Clone, Debug, PartialEq, Eq)]
-        pub struct $name { $($(#[$note])* pub $field: $type,)* }
+        pub struct $name { $($(#[$note])* pub $field: $type,)* $(pub $tagged: $tagged_type,)* }
 
         impl Default for $name {
             fn default() -> Self {
-                Self { $($field: structures!(@default $($default)?),)* }
+                Self {
+                    $($field: structures!(@default $($default)?),)*
+                    $($tagged: structures!(@default $($absent)?),)*
+                }
             }
         }
 
@@ -25,7 +30,12 @@ macro_rules! structures {
                 $(if structures!(@has from $(, $versions)?) {
                     read.$field = $crate::Wire::read(from)?;
                 })*
-                from.skip_tags()?;
+                from.tags(|_tag, mut _value| {
+                    $(if _tag == $tag {
+                        read.$tagged = $crate::Wire::read(&mut _value)?;
+                    })*
+                    Ok(())
+                })?;
                 Ok(read)
             }
 
@@ -33,7 +43,10 @@ macro_rules! structures {
                 $(if structures!(@has to $(, $versions)?) {
                     $crate::Wire::write(&self.$field, to);
                 })*
-                to.no_tags();
+                to.tags(&[$(
+                    (structures!(@has to, $tagged_in) && self.$tagged != Self::default().$tagged)
+                        .then(|| ($tag, to.apart(&self.$tagged))),
+                )*]);
             }
 
             fn map_errors(&mut self, _map: &dyn Fn($crate::ErrorCode) -> $crate::ErrorCode) {
@@ -48,6 +61,9 @@ macro_rules! structures {
                 let mut drawn = Self::default();
                 $(if structures!(@has from $(, $versions)?) {
                     drawn.$field = $crate::tests::Sample::sample(from);
+                })*
+                $(if structures!(@has from, $tagged_in) {
+                    drawn.$tagged = $crate::tests::Sample::sample(from);
                 })*
                 drawn
             }

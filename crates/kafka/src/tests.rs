@@ -109,8 +109,7 @@ where
     Theirs: Message + Decodable + Encodable + Debug,
     TheirResponse: Decodable + Encodable + Debug,
 {
-    // Produce 0 to 2 are only offered: some clients look for them, and none sends them.
-    // Versions that are newer than theirs are tried with Kafka's own client.
+    // The system tests compare the other versions with Kafka's definitions.
     let theirs = Theirs::VERSIONS.min..=Theirs::VERSIONS.max;
     for version in Ours::API.versions.filter(|version| theirs.contains(version)) {
         let (flexible, nulls) =
@@ -286,7 +285,7 @@ proptest! {
 
     /// Whatever it is, it is read or refused.
     #[test]
-    fn any_bytes(key in 0..APIS.len(), version in 0_i16..13, body in any::<Vec<u8>>()) {
+    fn any_bytes(key in 0..APIS.len(), version in 0_i16..20, body in any::<Vec<u8>>()) {
         let frame = [&APIS[key].key.to_be_bytes()[..], &version.to_be_bytes(), &body].concat();
         if let Ok((header, rest)) = header(frame.into()) {
             prop_assert!(header.version == version && rest.len() <= body.len());

@@ -68,11 +68,12 @@ impl Writer {
     }
 
     /// The tagged fields at the end of a structure, in the order of their numbers.
-    pub(crate) fn tags(&mut self, tags: &[(u32, Bytes)]) {
+    pub(crate) fn tags(&mut self, tags: &[Option<(u32, Bytes)>]) {
         if !self.flexible {
             return;
         }
-        self.varint(u32::try_from(tags.len()).expect("a few"));
+        let tags = tags.iter().flatten();
+        self.varint(u32::try_from(tags.clone().count()).expect("a few"));
         for (tag, value) in tags {
             self.varint(*tag);
             self.varint(u32::try_from(value.len()).expect("bounded"));

@@ -140,7 +140,11 @@ impl<'a> Reader<'a> {
                     min_bytes: 1,
                     max_bytes,
                     isolation_level: 1,
-                    topics: vec![FetchTopic { name: source.name.0.clone(), partitions }],
+                    topics: vec![FetchTopic {
+                        name: source.name.0.clone(),
+                        partitions,
+                        ..Default::default()
+                    }],
                     ..Default::default()
                 };
                 let mut response = source.connection.fetch(&request).await?;

@@ -203,6 +203,7 @@ async fn append(
     let topics = vec![ProduceTopic {
         name: name.clone(),
         partitions: vec![ProducePartition { index: index.cast_signed(), records }],
+        ..Default::default()
     }];
     let request =
         ProduceRequest { transactional_id: None, acks: -1, timeout_ms: PRODUCE_TIMEOUT_MS, topics };

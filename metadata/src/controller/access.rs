@@ -82,7 +82,7 @@ pub(super) fn alter_acls(draft: &mut Draft, request: &AlterAcls) -> Result<Reply
             "{asked} ACLs, expected at most {MAX_ACLS_AT_ONCE} per request"
         )));
     }
-    add.iter().try_for_each(Acl::validate).map_err(ApiError::invalid)?;
+    add.iter().try_for_each(Acl::check_storable).map_err(ApiError::invalid)?;
     let mut after = draft.image().access.acls().clone();
     let before = after.len();
     remove.iter().for_each(|acl| drop(after.remove(acl)));

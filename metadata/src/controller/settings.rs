@@ -16,8 +16,8 @@ use super::topics::{give_up_eligible, invalid_config};
 use super::{AlterConfig, Reply, tiering};
 use crate::image::{Image, Settings, Topic};
 use crate::records::{
-    ConfigChanged, ConfigError, ConfigResource, KEY_INDEX, OPTION_NAMES, ignored_option,
-    node_option, node_options, topic_option,
+    ConfigChanged, ConfigError, ConfigResource, KEY_INDEX, NodeOptions, OPTION_NAMES,
+    ignored_option, node_option, node_options, topic_option,
 };
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, NodeId, TopicId};
@@ -105,7 +105,7 @@ enum Owner {
 
 /// Which table the option belongs to, if the resource can have it.
 fn owner(resource: ConfigResource, name: &str) -> Result<Owner, ConfigError> {
-    if node_option(name).is_some() {
+    if node_option(name).is_some() || NodeOptions::kafka_tuning(name).is_some() {
         return Ok(Owner::Nodes);
     }
     let of_topics = topic_option(name).or_else(|| ignored_option(name).map(|option| option.name));

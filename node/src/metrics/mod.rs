@@ -65,6 +65,7 @@ impl Metrics {
             disks::encode(to, &replicas.disks())?;
             cluster::encode(to, node_id, &metadata, &changes)?;
             requests::encode(to, broker.metrics())?;
+            requests::encode_rejections(to, broker.clients())?;
             quotas::encode(to, &quotas)?;
             connections::encode(to, &connections)?;
             health::encode(to, &broker.conditions(), &connections.pools)?;

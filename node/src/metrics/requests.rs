@@ -2,6 +2,7 @@
 
 use super::encoder::{BYTES, Encoder, SECONDS};
 use super::histogram::{self, MICROS};
+use ottla_broker::clients::Clients;
 use ottla_broker::metrics::{RequestKind, RequestMetrics};
 use prometheus_client::metrics::MetricType;
 use std::fmt;
@@ -31,6 +32,12 @@ pub(super) fn encode(to: &mut Encoder<'_>, metrics: &RequestMetrics) -> fmt::Res
         ([("kind", RequestKind::Fetch.name())], metrics.consume_streams.load(Relaxed)),
     ];
     to.gauges(("client_streams", "Open client streams", None), open)
+}
+
+pub(super) fn encode_rejections(to: &mut Encoder<'_>, clients: &Clients) -> fmt::Result {
+    let help = "Rejected requests that `ottla cluster clients` explains";
+    let totals = clients.totals().into_iter().map(|(reason, count)| ([("reason", reason)], count));
+    to.counters(("client_rejections", help, None), totals)
 }
 
 #[cfg(test)]

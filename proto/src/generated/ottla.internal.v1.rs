@@ -1816,6 +1816,7 @@ pub struct PartitionList {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct OffsetValue {
+    /// From feature level 7, it may be a negative number in two's complement.
     #[prost(uint64, tag = "1")]
     pub offset: u64,
     #[prost(uint32, optional, tag = "2")]

@@ -4253,6 +4253,54 @@ pub struct HealthCondition {
     #[prost(string, tag = "6")]
     pub alert: ::prost::alloc::string::String,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListClientsRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListClientsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub clients: ::prost::alloc::vec::Vec<ConnectedClient>,
+}
+/// The client chooses its id, software and version. Each is empty if it sends none.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConnectedClient {
+    #[prost(string, tag = "1")]
+    pub client_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    /// Its IP address.
+    #[prost(string, tag = "3")]
+    pub host: ::prost::alloc::string::String,
+    /// `kafka`, `grpc` or `rest`.
+    #[prost(string, tag = "4")]
+    pub protocol: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub software: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub software_version: ::prost::alloc::string::String,
+    /// 0 if it has disconnected.
+    #[prost(uint32, tag = "7")]
+    pub connections: u32,
+    /// Those of the last 24 hours, the latest first.
+    #[prost(message, repeated, tag = "8")]
+    pub rejections: ::prost::alloc::vec::Vec<ClientRejection>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClientRejection {
+    /// Such as `ACCESS_DENIED` or `UNSUPPORTED_REQUEST`.
+    #[prost(string, tag = "1")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub message: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub remedy: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "4")]
+    pub count: u64,
+    /// Milliseconds since the Unix epoch.
+    #[prost(int64, tag = "5")]
+    pub last_at_ms: i64,
+}
 /// The source of a value, in increasing order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -4593,6 +4641,17 @@ pub mod cluster_service_client {
             let path = "/ottla.v1.ClusterService/DrainNode";
             crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
+        /// Lists this node's connected clients, and those whose requests it has recently rejected.
+        pub async fn list_clients(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListClientsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListClientsResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.ClusterService/ListClients";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
         /// Returns the autopilot's settings, and the moves that are running, planned or blocked.
         pub async fn describe_autopilot(
             &mut self,
@@ -4742,6 +4801,14 @@ pub mod cluster_service_server {
             request: tonic::Request<super::DrainNodeRequest>,
         ) -> std::result::Result<
             tonic::Response<super::DrainNodeResponse>,
+            tonic::Status,
+        >;
+        /// Lists this node's connected clients, and those whose requests it has recently rejected.
+        async fn list_clients(
+            &self,
+            request: tonic::Request<super::ListClientsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListClientsResponse>,
             tonic::Status,
         >;
         /// Returns the autopilot's settings, and the moves that are running, planned or blocked.
@@ -4929,6 +4996,13 @@ pub mod cluster_service_server {
                         max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
                     crate::unary::serve(config, req, &self.inner, |it, req| it.drain_node(req))
+                }
+                "/ottla.v1.ClusterService/ListClients" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.list_clients(req))
                 }
                 "/ottla.v1.ClusterService/DescribeAutopilot" => {
                     let config = crate::unary::ServerConfig {
@@ -5224,6 +5298,10 @@ pub struct FetchOffsetsResponse {
     /// offsets again before consuming them.
     #[prost(message, repeated, tag = "4")]
     pub unstable: ::prost::alloc::vec::Vec<TopicPartitions>,
+    /// Negative offsets that Kafka clients have committed, in two's complement. For other clients,
+    /// these partitions have no committed offset.
+    #[prost(message, repeated, tag = "5")]
+    pub negative_offsets: ::prost::alloc::vec::Vec<CommittedOffset>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListGroupsRequest {}

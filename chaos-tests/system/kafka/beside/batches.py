@@ -52,6 +52,8 @@ class Batch:
     base_offset: int = 0
     count: int | None = None
     last: int | None = None
+    max_timestamp: int | None = None
+    offset_step: int = 1
 
     def encode(self, compress: bool = True) -> bytes:
         """In gzip, if its attributes say so: all other compression needs more than Python."""
@@ -59,7 +61,7 @@ class Batch:
         for index, value in enumerate(self.values):
             key = varint(-1) if self.key is None else varint(len(self.key)) + self.key
             # Each record is a second younger than the one before it.
-            place = b"\0" + varint(index * 1_000) + varint(index)
+            place = b"\0" + varint(index * 1_000) + varint(index * self.offset_step)
             body = place + key + varint(len(value)) + value + varint(0)
             records += varint(len(body)) + body
         if compress and self.attributes & 7 == GZIP:
@@ -67,7 +69,7 @@ class Batch:
         count = len(self.values) if self.count is None else self.count
         last = len(self.values) - 1 if self.last is None else self.last
         youngest = self.timestamp + 1_000 * max(0, len(self.values) - 1)
-        times = struct.pack(">qq", self.timestamp, youngest)
+        times = struct.pack(">qq", self.timestamp, self.max_timestamp or youngest)
         producer = struct.pack(">qhi", *self.producer)
         after_crc = struct.pack(">hi", self.attributes, last) + times + producer
         after_crc += struct.pack(">i", count) + records

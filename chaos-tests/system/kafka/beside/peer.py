@@ -14,6 +14,7 @@ from system.harness.wait import wait_until
 
 from . import scram
 from .protocol import Malformed, Message, Protocol
+from .topic_ids import TopicIds
 
 # An answer may take so long, in seconds, and so may all that a case waits for: much longer than
 # it should.
@@ -43,7 +44,8 @@ def errors(answer: Any) -> Iterator[int]:
 class Connection:
     """Connects on first use, and authenticates if it has a `user`."""
 
-    def __init__(self, protocol: Protocol, port: int, user: str | None = None) -> None:
+    def __init__(self, protocol: Protocol, port: int, user: str | None, ids: TopicIds) -> None:
+        self.ids = ids
         self.protocol, self.port, self.user = protocol, port, user
         self.socket: socket.socket | None = None
         self.asked = ("", 0)
@@ -54,7 +56,9 @@ class Connection:
             if any(errors(response := self.authenticate(self.user))) or self.socket is None:
                 raise RuntimeError(f"cannot authenticate as {self.user}: {response}")
         self.asked = (api, version)
-        self.send_bytes(self.protocol.request(api, version, message))
+        self.send_bytes(
+            self.protocol.request(api, version, self.ids.translate(api, version, message))
+        )
 
     def call(self, api: str, version: int, **message: Any) -> Message:
         self.send(api, version, message)
@@ -89,7 +93,8 @@ class Connection:
             return CLOSED
         api, version = self.asked
         try:
-            return self.protocol.response(api, version, answer)
+            response = self.protocol.response(api, version, answer)
+            return cast(Message, self.ids.translate(api, version, response))
         except Malformed as error:
             self.close()
             return {"malformed": str(error)}
@@ -132,7 +137,8 @@ class Peer:
     ) -> None:
         self.protocol, self.port, self.highest = protocol, port, highest
         self.prefix = f"{case}-"
-        self.connection = Connection(protocol, port, user)
+        self.ids = TopicIds()
+        self.connection = Connection(protocol, port, user, self.ids)
         self.connections = [self.connection]
         self.deadline = time.monotonic() + PATIENCE
         self.settled = 0
@@ -141,7 +147,7 @@ class Peer:
     def as_user(self, user: str | None) -> "Peer":
         """The same case on a new connection, which is unauthenticated if `user` is None."""
         peer = copy.copy(self)
-        peer.connection = Connection(self.protocol, self.port, user)
+        peer.connection = Connection(self.protocol, self.port, user, self.ids)
         self.connections.append(peer.connection)
         return peer
 
@@ -168,7 +174,7 @@ class Peer:
             time.sleep(0.02)
 
     def begin(self, api: str, version: int, **message: Any) -> Waiting:
-        connection = Connection(self.protocol, self.port, self.connection.user)
+        connection = Connection(self.protocol, self.port, self.connection.user, self.ids)
         connection.send(api, self.version(api, version), message)
         return Waiting(self, connection)
 
@@ -189,6 +195,7 @@ class Peer:
         created = self.quietly("CreateTopics", HIGHEST, Topics=[wanted], TimeoutMs=10_000)
         if created["Topics"][0]["ErrorCode"]:
             raise RuntimeError(f"the topic of the case is not created: {created}")
+        self.ids[topic] = created["Topics"][0]["TopicId"]
         places = [{"PartitionIndex": index, "Timestamp": -1} for index in range(partitions)]
         asked = [{"Name": topic, "Partitions": places}]
 

@@ -16,6 +16,9 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from system.harness.java import jars
+from system.harness.kafka import OLD_VERSION, VERSION
+
 Message = dict[str, Any]
 Field = dict[str, Any]
 
@@ -231,7 +234,9 @@ class Api:
 class Protocol:
     """All requests that brokers answer, by name."""
 
-    def __init__(self, jar: Path) -> None:
+    def __init__(self, jar: Path, older: "Protocol | None" = None) -> None:
+        """`older` defines the versions that this release has removed."""
+        self.older = older
         self.apis: dict[str, Api] = {}
         with zipfile.ZipFile(jar) as archive:
 
@@ -249,6 +254,12 @@ class Protocol:
                         api = Api(named[1], request["apiKey"], request, response)
                         self.apis[named[1]] = api
 
+    def is_removed(self, name: str, version: int) -> bool:
+        return version < int(self.apis[name].request["validVersions"].partition("-")[0])
+
+    def api(self, name: str, version: int) -> Api:
+        return (self.older if self.older and self.is_removed(name, version) else self).apis[name]
+
     def layout(self, described: dict[str, Any], version: int) -> Layout:
         structs = {one["name"]: one["fields"] for one in described.get("commonStructs", [])}
         flexible = includes(described["flexibleVersions"], version)
@@ -256,7 +267,7 @@ class Protocol:
 
     def request(self, name: str, version: int, message: Message) -> bytes:
         """With its header."""
-        api = self.apis[name]
+        api = self.api(name, version)
         layout = self.layout(api.request, version)
         client = b"beside-kafka"
         header = struct.pack(">hhih", api.key, version, NUMBER, len(client)) + client
@@ -265,7 +276,7 @@ class Protocol:
         return header + (b"\0" if layout.flexible else b"") + bytes(writer.out)
 
     def response(self, name: str, version: int, data: bytes) -> Message:
-        api = self.apis[name]
+        api = self.api(name, version)
         layout = self.layout(api.response, version)
         reader = Reader(layout, data)
         if (answered := reader.number("int32")) != NUMBER:
@@ -280,3 +291,10 @@ class Protocol:
         if reader.at < len(data):
             raise Malformed(f"{len(data) - reader.at} bytes follow it")
         return message
+
+
+def load_protocol() -> Protocol:
+    def jar(version: str) -> Path:
+        return next(jars(f"org.apache.kafka:kafka-clients:{version}").glob("kafka-clients-*.jar"))
+
+    return Protocol(jar(VERSION), Protocol(jar(OLD_VERSION)))

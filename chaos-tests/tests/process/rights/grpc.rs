@@ -203,6 +203,7 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
         ("ottla.v1.ClusterService/RemoveNode", nothing(), cluster(O::Alter)),
         ("ottla.v1.ClusterService/ReplaceDisk", nothing(), cluster(O::Alter)),
         ("ottla.v1.ClusterService/DrainNode", nothing(), cluster(O::Alter)),
+        ("ottla.v1.ClusterService/ListClients", nothing(), cluster(O::Describe)),
         ("ottla.v1.ClusterService/DescribeAutopilot", nothing(), cluster(O::Describe)),
         ("ottla.v1.ClusterService/AlterAutopilot", nothing(), cluster(O::Alter)),
         ("ottla.v1.ClusterService/StartMoves", nothing(), cluster(O::Alter)),

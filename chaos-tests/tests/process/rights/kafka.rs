@@ -46,7 +46,7 @@ impl Callers {
                 Caller::Alice | Caller::AliceRevoked => &mut self.alice,
                 Caller::Node => &mut self.node,
             };
-            let answer = connection.ask(*R::API.versions.end(), &request).await?;
+            let answer = connection.ask(R::API.newest_by_name(), &request).await?;
             let answer = format!("{answer:?}");
             let refused = answer.contains("AuthorizationFailed");
             let name = R::API.name;

@@ -1,4 +1,4 @@
-//! Reads users and ACLs, and deletes ACLs by filter.
+//! Reads users, and reads and changes ACLs.
 
 use crate::operation::{Call, Operation};
 use ottla_access::{Acl, Ask, Because, MAX_ACLS_AT_ONCE, Permission, Resource};
@@ -31,6 +31,28 @@ impl Operation for ListAcls {
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let image = call.broker.image(self.local, call.deadline).await?;
         Ok(image.access.acls().iter().cloned().collect())
+    }
+}
+
+impl Operation for v1::AlterAclsRequest {
+    type Response = v1::AlterAclsResponse;
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        for added in &self.add {
+            acl(added.clone())?.validate().map_err(ApiError::invalid)?;
+        }
+        CreateAcls(self).execute(call).await
+    }
+}
+
+/// Like Kafka, also accepts an `Allow` that can never match.
+pub struct CreateAcls(pub v1::AlterAclsRequest);
+
+impl Operation for CreateAcls {
+    type Response = v1::AlterAclsResponse;
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        call.broker.metadata.administer(self.0, call.deadline).await
     }
 }
 

@@ -55,7 +55,7 @@ fn decode(request: &v1::ImportAccessRequest) -> Result<Vec<Record>, ApiError> {
     let decode = |entry: &bytes::Bytes| {
         let record = Record::decode(entry).map_err(|error| error.to_string())?;
         match &record {
-            Record::AclAdded(it) => it.acl.validate()?,
+            Record::AclAdded(it) => it.acl.check_storable()?,
             Record::UserChanged(it) => {
                 ottla_access::check_user_name(&it.name, !it.user.credentials.is_empty())?;
                 // The keys have the length of a salted password, so the same limits apply.

@@ -127,9 +127,9 @@ pub enum ConfigTarget {
 pub enum ConfigEdit {
     Set(String),
     Delete,
-    /// Adds an item to a list.
+    /// Adds comma-separated items to a list.
     Append(String),
-    /// Removes an item from a list.
+    /// Removes comma-separated items from a list.
     Subtract(String),
 }
 
@@ -159,11 +159,14 @@ impl Operation for AlterConfigs {
             (HashMap::new(), dropped.map(|(name, _)| name.clone()).collect::<Vec<_>>());
         for (name, edit) in edits {
             let list = current.get(&name).map_or("", |(value, _)| value);
-            let without = |item: &str| {
-                list.split(',').filter(|one| !one.is_empty() && *one != item).collect::<Vec<_>>()
+            let without = |items: &str| {
+                let is_named = |one: &str| items.split(',').any(|item| item.trim() == one);
+                list.split(',').filter(|one| !one.is_empty() && !is_named(one)).collect::<Vec<_>>()
             };
             match edit {
                 ConfigEdit::Set(value) => _ = set.insert(name, value),
+                // As in Kafka, deleting an option that does not exist succeeds.
+                ConfigEdit::Delete if !current.contains_key(&name) => {}
                 ConfigEdit::Delete => unset.push(name),
                 ConfigEdit::Append(item) => {
                     _ = set.insert(name, [without(&item), vec![&item]].concat().join(","))

@@ -19,7 +19,7 @@ mod settings;
 mod topics;
 
 pub(crate) use access::describe_change;
-pub use access::{DeleteAcls, ListAcls, ListUsers};
+pub use access::{CreateAcls, DeleteAcls, ListAcls, ListUsers};
 pub use cluster::DescribeLogDirs;
 pub use configs::{
     AlterConfigs, AlterQuota, ConfigEdit, ConfigTarget, DescribeNodeConfig, DescribeQuotas,
@@ -29,7 +29,8 @@ pub use metadata::MetadataWatch;
 pub use ottla_metadata::access_wire::acl_to_wire;
 pub use ottla_metadata::controller::{DEFAULT_REPLICATION_FACTOR, check_topic_name};
 pub use ottla_metadata::records::{
-    OptionEntry, TopicSource, ignored_option, node_option, topic_options,
+    MAX_MAX_MESSAGE_BYTES, MIN_MAX_MESSAGE_BYTES, MIN_SEGMENT_BYTES, OptionEntry, TopicSource,
+    ignored_option, node_option, topic_options,
 };
 pub use reassignments::{ListAssignments, MoveReplicas};
 pub use resources::{ConfigResources, ListConfigResources};
@@ -60,5 +61,5 @@ controller_operations! {
     ReassignPartitionsRequest CancelReassignmentsRequest DescribeQuorumRequest AddVoterRequest
     RemoveNodeRequest ReplaceDiskRequest DrainNodeRequest UpgradeFeaturesRequest
     DescribeAutopilotRequest AlterAutopilotRequest StartMovesRequest
-    AlterUserRequest DeleteUserRequest AlterAclsRequest
+    AlterUserRequest DeleteUserRequest
 }

@@ -3,7 +3,7 @@
 use ottla_metadata::controller::unknown_node;
 use ottla_metadata::image::Image;
 use ottla_metadata::records::{
-    ConfigResource, NodeOption, OptionEntry, OptionInfo, TopicSource, node_options,
+    ConfigResource, NodeOption, NodeOptions, OptionEntry, OptionInfo, TopicSource, node_options,
 };
 use ottla_proto::v1::ConfigSource as S;
 use ottla_proto::{ApiError, NodeId, v1};
@@ -24,7 +24,7 @@ pub struct NodeSettings {
     /// Current problems with certificates and listeners.
     pub warnings: FromImage<Vec<String>>,
     pub expiring_certificates: Box<dyn Fn() -> Vec<v1::HealthCondition> + Send + Sync>,
-    pub auto_create_topics: bool,
+    pub auto_create_topics: FromImage<bool>,
     /// The default partition count, which the metadata can override.
     pub num_partitions: FromImage<u32>,
     pub deletion_grace_ms: FromImage<u64>,
@@ -54,13 +54,14 @@ pub(super) fn of_node(
             (None, _) => (None, S::Unspecified),
         }
     };
-    Ok(sorted(node_options().map(|option| to_option(option.info(), effective(option))).collect()))
+    let options = node_options().map(|option| to_option(option.info(), effective(option)));
+    Ok(sorted(options.chain(kafka_tuning(&node_settings.nodes, S::Node)).collect()))
 }
 
 /// Returns the cluster-wide node and topic defaults, sorted by name.
 pub(super) fn of_cluster(image: &Image) -> Vec<v1::ConfigOption> {
     let settings = image.settings_of(ConfigResource::Cluster);
-    let mut options = Vec::new();
+    let mut options = Vec::from_iter(kafka_tuning(&settings.nodes, S::Cluster));
     for option in node_options().filter(|option| option.dynamic) {
         let info = option.info();
         let set = settings.nodes.get(option.name).map(|value| (Some(value), S::Cluster));
@@ -74,6 +75,19 @@ pub(super) fn of_cluster(image: &Image) -> Vec<v1::ConfigOption> {
         options.push(v1::ConfigOption { no_effect, ..to_option(info, (Some(value), source)) });
     }
     sorted(options)
+}
+
+fn kafka_tuning(options: &NodeOptions, source: S) -> impl Iterator<Item = v1::ConfigOption> {
+    options.unknown.iter().filter_map(move |(name, value)| {
+        Some(v1::ConfigOption {
+            name: NodeOptions::kafka_tuning(name)?.to_owned(),
+            value: Some(value.clone()),
+            source: source.into(),
+            dynamic: true,
+            no_effect: true,
+            ..Default::default()
+        })
+    })
 }
 
 fn to_option(info: OptionInfo, (value, source): (Option<String>, S)) -> v1::ConfigOption {

@@ -4,6 +4,7 @@ use super::configs::discard_unstorable;
 use super::metadata::describe;
 use super::unknown_topic;
 use crate::auth::Permission;
+use crate::clients::Reason;
 use crate::operation::{Call, Operation};
 use crate::{Catalog, Topic};
 use ottla_access::{Operation::Describe, Resource};
@@ -154,12 +155,14 @@ impl Operation for FindTopic {
             },
         };
         call.context.authorize(&Permission::topic(Describe, name))?;
-        if found.is_some()
-            || !self.create
-            || !broker.settings.auto_create_topics
-            || is_internal_topic(name)
-        {
+        if found.is_some() || !self.create || is_internal_topic(name) {
             return Ok(found.map(|topic| (catalog.clone(), Arc::clone(topic))));
+        }
+        if !(broker.settings.auto_create_topics)(&catalog.0) {
+            let message =
+                format!("topic `{name}` does not exist, and is not created automatically");
+            call.context.record_rejection(Reason::AUTO_CREATE_DISABLED, &message);
+            return Ok(None);
         }
         if let Err(error) =
             call.run(v1::CreateTopicRequest { name: name.clone(), ..Default::default() }).await

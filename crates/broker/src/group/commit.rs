@@ -59,8 +59,9 @@ impl Operation<CoordinatorError> for CommitOffsets {
                 .iter()
                 .enumerate()
                 .filter(|(at, _)| errors.get(*at).is_none_or(Option::is_none));
-            let offsets: Vec<_> =
-                kept.map(|(_, one)| (&one.topic, one.partition, one.offset)).collect();
+            let offsets: Vec<_> = kept
+                .map(|(_, one)| (&one.topic, one.partition, one.offset.cast_signed()))
+                .collect();
             format!("CommitOffsets {{ group: {group:?}, offsets: {offsets:?} }}")
         };
         let mut audit = PendingAudit { call, entry: Some(entry(&[])) };
@@ -103,6 +104,7 @@ impl CommitOffsets {
             let image = broker.metadata.image();
             let mut add = |offset| resolve(call, &image, offset).map(|commit| commits.push(commit));
             errors = offsets.iter().map(|offset| add(offset).err()).collect();
+            errors.iter().flatten().for_each(|error| call.context.record_error(error));
         }
         let Some((producer, transaction)) = transaction else {
             let commit = broker.groups.commit(&group, committer, commits);

@@ -11,7 +11,10 @@ use std::collections::BTreeSet;
 /// Maximum length of a group, member or instance name, which every record repeats.
 const MAX_NAME_BYTES: usize = 255;
 
-const MAX_SUBSCRIBED_TOPICS: usize = 1_000;
+/// The total length of a member's topic names, which are stored in one record.
+const MAX_SUBSCRIPTION_BYTES: usize = 256 * 1024;
+
+const MAX_PATTERN_BYTES: usize = 4096;
 
 pub(crate) fn check_group(name: &str) -> Result<(), ApiError> {
     check_name("the group's name", name)
@@ -80,7 +83,8 @@ pub(super) fn heartbeat(
 fn subscription(
     requested: v1::Subscription,
 ) -> Result<(BTreeSet<String>, Option<String>), ApiError> {
-    check_bound("topics subscribed to", requested.topics.len(), MAX_SUBSCRIBED_TOPICS)?;
+    let bytes = requested.topics.iter().map(String::len).sum();
+    check_bound("bytes of topic names", bytes, MAX_SUBSCRIPTION_BYTES)?;
     let pattern = requested.pattern.filter(|pattern| !pattern.is_empty());
     if requested.topics.is_empty() && pattern.is_none() {
         return Err(ApiError::invalid(
@@ -91,7 +95,7 @@ fn subscription(
         check_name("a topic's name", name)?;
     }
     if let Some(pattern) = &pattern {
-        check_name("the pattern", pattern)?;
+        check_bound("bytes of pattern", pattern.len(), MAX_PATTERN_BYTES)?;
     }
     Ok((requested.topics.into_iter().collect(), pattern))
 }
@@ -206,8 +210,7 @@ pub(super) fn describe(image: &Image, name: &str, group: &Group) -> v1::Describe
         assignor: group.record.assignor.name().to_owned(),
         members: group.members.iter().map(member).collect(),
         offsets: group
-            .offsets
-            .iter()
+            .positions()
             .filter(|(id, _)| !image.is_restorable(id.topic))
             .map(offset)
             .collect(),

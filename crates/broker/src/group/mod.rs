@@ -17,7 +17,7 @@ pub use members::{
 };
 pub use messages::topic_id;
 pub use offsets::{DeleteOffsets, FetchOffsets};
-pub use ottla_coordinator::group::consumer::{Assignor, Committer};
+pub use ottla_coordinator::group::consumer::{Assignor, Committer, MAX_OFFSET_METADATA_BYTES};
 pub use ottla_coordinator::group::{CommittedBy, CoordinatorError, classic};
 
 pub(crate) use lag::LagMeter;

@@ -6,7 +6,7 @@ use crate::auth::Permission;
 use crate::operation::{Call, Operation};
 use bytes::Bytes;
 use ottla_access::Operation::Read;
-use ottla_coordinator::group::consumer::{Group, GroupError};
+use ottla_coordinator::group::consumer::{Group, GroupError, is_position};
 use ottla_metadata::image::Image;
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, PartitionId};
@@ -66,6 +66,7 @@ impl Operation for FetchOffsets {
         });
         response.unstable.extend(messages::partitions(&image, &ids));
         response.offsets.retain(|one| is_visible(&one.topic));
+        response.negative_offsets.retain(|one| is_visible(&one.topic));
         response.appeared.retain(|one| is_visible(&one.topic));
         response.unstable.retain(|one| is_visible(&one.topic));
         Ok(response)
@@ -86,11 +87,18 @@ async fn fetch_here(
     let is_requested = |id: &PartitionId| {
         if requested.is_empty() { !image.is_restorable(id.topic) } else { requested.contains(id) }
     };
-    let offsets = group.offsets.iter().filter(|(id, _)| is_requested(id));
+    let offsets = |are_positions| {
+        let all = group
+            .offsets
+            .iter()
+            .filter(|(id, it)| is_requested(id) && is_position(it) == are_positions);
+        all.map(|(id, offset)| messages::committed(&image, *id, offset)).collect()
+    };
     let unstable = group.pending.values().flat_map(|pending| pending.offsets.keys());
     Ok(v1::FetchOffsetsResponse {
         header: call.broker.header(),
-        offsets: offsets.map(|(id, offset)| messages::committed(&image, *id, offset)).collect(),
+        offsets: offsets(true),
+        negative_offsets: offsets(false),
         appeared: messages::partitions(&image, &messages::appeared(&group, &requested)),
         unstable: messages::partitions(&image, &unstable.copied().filter(is_requested).collect()),
     })

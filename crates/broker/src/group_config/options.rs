@@ -18,6 +18,7 @@ pub(super) enum Target {
     OffsetReset,
     DeadLetterTopic,
     /// Nowhere: it can be set only to Kafka's default or to the value that Ottla behaves by.
+    /// Intervals and limits, which only tune Kafka, can be set to any number.
     Fixed {
         kafka: &'static str,
         ottla: &'static str,
@@ -104,8 +105,8 @@ pub(super) fn resolve(
         Some(Change { name, target, value })
     };
     let changes = OPTIONS.iter().filter_map(change).collect();
-    match values.keys().next() {
-        Some(name) => Err(invalid(format!("unknown group option `{name}`"))),
+    match values.iter().find(|(_, value)| value.is_some()) {
+        Some((name, _)) => Err(invalid(format!("unknown group option `{name}`"))),
         None => Ok(changes),
     }
 }
@@ -160,7 +161,9 @@ impl Options {
                 Target::DeadLetterTopic => self.queue.dead_letter_topic.clone_from(value),
                 Target::Fixed { kafka, ottla, reason } => {
                     let is_allowed = |text: &str| {
-                        [kafka, ottla].iter().any(|one| one.eq_ignore_ascii_case(text))
+                        let is_tuning = !name.starts_with("streams.")
+                            && [kafka, text].iter().all(|it| it.parse::<u32>().is_ok());
+                        is_tuning || [kafka, ottla].iter().any(|one| one.eq_ignore_ascii_case(text))
                     };
                     if !text.is_none_or(is_allowed) {
                         return Err(reject(reason));
@@ -231,6 +234,12 @@ mod tests {
             let deleted = options.with(&changes(&[(name, None)], false).unwrap());
             assert_eq!(deleted.unwrap(), Options::default(), "{name}");
         }
+    }
+
+    #[test]
+    fn tuning_and_deleting_an_unknown_option_have_no_effect() {
+        assert_eq!(set("share.session.timeout.ms", "50000").unwrap(), Options::default());
+        assert!(changes(&[("unknown", None)], false).unwrap().is_empty());
     }
 
     #[test]

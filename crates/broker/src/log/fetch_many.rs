@@ -19,7 +19,7 @@ use bytes::Bytes;
 use futures::future::OptionFuture;
 use ottla_access::Operation::Read;
 use ottla_proto::v1::{self, ErrorReason};
-use ottla_proto::{ApiError, LeaderEpoch, MAX_FETCH_BYTES, NodeId, Offset};
+use ottla_proto::{ApiError, LeaderEpoch, MAX_FETCH_BYTES, NodeId, Offset, TopicId};
 use ottla_replication::{Isolation, ReplicaStatus};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -58,6 +58,7 @@ pub struct FetchManyResponse {
 
 pub struct PartitionResult {
     pub topic: String,
+    pub topic_id: Option<TopicId>,
     pub partition: u32,
     pub result: Result<FetchedPartition, ApiError>,
 }
@@ -131,7 +132,7 @@ impl Operation for FetchMany<'_> {
                 if let Some(Ok(earlier)) = results.remove(&slot) {
                     bytes -= earlier.batches.len();
                 }
-                let partition = &session.entry(slot).partition;
+                let partition = &mut session.entry(slot).partition;
                 // A response that holds memory must not wait for more.
                 let is_full = bytes > 0
                     && (call.context.lacks_memory() || started.elapsed() >= MAX_READ_TIME);
@@ -140,7 +141,10 @@ impl Operation for FetchMany<'_> {
                 let result = read_partition(call, partition, left, rack, redirects).await;
                 match &result {
                     Ok(fetched) => bytes += fetched.batches.len(),
-                    Err(error) => call.broker.metrics.failed(RequestKind::Fetch, error),
+                    Err(error) => {
+                        call.broker.metrics.failed(RequestKind::Fetch, error);
+                        call.context.record_error(error);
+                    }
                 }
                 // If a limit cut the read short, waiting would only read the same records again.
                 is_complete |= match &result {
@@ -194,9 +198,10 @@ fn report(broker: &Broker, session: &mut FetchSession, results: Results) -> Vec<
         let is_served = result.as_ref().is_ok_and(|fetched| fetched.preferred_replica.is_none());
         if has_records || has_changed || !is_served || entry.reported.is_none() {
             entry.reported = state;
-            let FetchParams { topic, partition, .. } = &entry.partition.params;
+            let FetchParams { topic, topic_id, partition, .. } = &entry.partition.params;
             partitions.push(PartitionResult {
                 topic: topic.clone(),
+                topic_id: *topic_id,
                 partition: *partition,
                 result,
             });
@@ -212,11 +217,14 @@ fn report(broker: &Broker, session: &mut FetchSession, results: Results) -> Vec<
 
 async fn read_partition(
     call: Call<'_>,
-    partition: &FetchPartition,
+    partition: &mut FetchPartition,
     left: usize,
     rack: Option<&str>,
     redirects: &mut Redirects,
 ) -> Result<FetchedPartition, ApiError> {
+    if let Some(id) = partition.params.topic_id {
+        partition.params.topic = call.broker.catalog().topic_name(id)?;
+    }
     let (Call { broker, context, .. }, requested) = (call, &partition.params);
     context.authorize(&Permission::topic(Read, &requested.topic))?;
     broker.metadata.image().check_restored(&requested.topic)?;

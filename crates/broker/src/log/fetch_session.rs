@@ -9,7 +9,7 @@ use crate::connection::Reservation;
 use futures::future::{AbortHandle, Abortable, BoxFuture};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
-use ottla_proto::{LeaderEpoch, Offset};
+use ottla_proto::{LeaderEpoch, Offset, TopicId};
 use ottla_replication::ReplicaStatus;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -19,7 +19,15 @@ const ENTRY_BYTES: usize = 600;
 /// Identifies a partition within a session. Partitions are read in this order.
 pub(super) type Slot = u64;
 
+/// A topic's id or else its name, and a partition.
+type Key = (Option<TopicId>, String, u32);
+
+fn key(topic_id: Option<TopicId>, topic: &str, partition: u32) -> Key {
+    (topic_id, topic_id.map_or(topic, |_| "").to_owned(), partition)
+}
+
 pub struct FetchPartition {
+    /// With a topic id, each read looks up the name.
     pub params: FetchParams,
     pub leader_epoch: Option<LeaderEpoch>,
 }
@@ -50,7 +58,7 @@ impl Drop for Watch {
 
 #[derive(Default)]
 pub struct FetchSession {
-    slots: HashMap<(String, u32), Slot>,
+    slots: HashMap<Key, Slot>,
     entries: BTreeMap<Slot, Entry>,
     next_slot: Slot,
     /// The partitions to read next.
@@ -61,16 +69,18 @@ pub struct FetchSession {
     cached: Option<(Reservation, usize)>,
 }
 
-fn entry_bytes(topic: &str) -> usize {
-    ENTRY_BYTES + 2 * topic.len()
+fn entry_bytes((id, topic, _): &Key) -> usize {
+    const MAX_NAME_BYTES: usize = 249;
+    ENTRY_BYTES + if id.is_some() { MAX_NAME_BYTES } else { 2 * topic.len() }
 }
 
 impl FetchSession {
     /// Adds a partition, or changes its parameters.
     pub fn update(&mut self, partition: FetchPartition) {
-        let key = (partition.params.topic.clone(), partition.params.partition);
-        let slot = *self.slots.entry(key).or_insert_with_key(|(topic, _)| {
-            self.bytes += entry_bytes(topic);
+        let params = &partition.params;
+        let key = key(params.topic_id, &params.topic, params.partition);
+        let slot = *self.slots.entry(key).or_insert_with_key(|key| {
+            self.bytes += entry_bytes(key);
             self.next_slot += 1;
             self.next_slot
         });
@@ -79,9 +89,10 @@ impl FetchSession {
         self.pending.insert(slot);
     }
 
-    pub fn remove(&mut self, topic: &str, partition: u32) {
-        if let Some(slot) = self.slots.remove(&(topic.to_owned(), partition)) {
-            self.bytes -= entry_bytes(topic);
+    pub fn remove(&mut self, topic_id: Option<TopicId>, topic: &str, partition: u32) {
+        let key = key(topic_id, topic, partition);
+        if let Some(slot) = self.slots.remove(&key) {
+            self.bytes -= entry_bytes(&key);
             self.entries.remove(&slot);
             self.pending.remove(&slot);
         }
@@ -162,8 +173,8 @@ impl FetchSession {
             self.pending.remove(&slot);
             self.next_slot += 1;
             slot = self.next_slot;
-            let FetchParams { topic, partition, .. } = &entry.partition.params;
-            self.slots.insert((topic.clone(), *partition), slot);
+            let FetchParams { topic, topic_id, partition, .. } = &entry.partition.params;
+            self.slots.insert(key(*topic_id, topic, *partition), slot);
             self.entries.insert(slot, entry);
         }
         self.pending.insert(slot);

@@ -2,6 +2,7 @@
 
 use super::{Discarded, check_not_internal, payload};
 use crate::Broker;
+use crate::clients::Client;
 use crate::operation::{Call, Operation};
 use crate::quotas::{Quota, Throttle};
 use crate::transaction::TransactionRef;
@@ -38,6 +39,7 @@ impl From<v1::ProduceRequest> for Produce {
 pub struct PendingAppend {
     broker: Arc<Broker>,
     ticket: ProduceTicket,
+    client: Option<Arc<Client>>,
     span: Span,
     throttle: Throttle,
     /// With acks=0, the response to send without waiting.
@@ -130,7 +132,14 @@ impl Produce {
             throttle_ms: throttle.ms(),
             ..Default::default()
         });
-        Ok(PendingAppend { broker: Arc::clone(broker), ticket, span, throttle, immediate })
+        Ok(PendingAppend {
+            broker: Arc::clone(broker),
+            ticket,
+            client: context.client.clone(),
+            span,
+            throttle,
+            immediate,
+        })
     }
 }
 
@@ -157,7 +166,7 @@ impl Operation for ProduceAnywhere {
 impl PendingAppend {
     /// Returns the immediate response if there is one, and otherwise waits for what `acks` promises.
     pub async fn response(self) -> Result<v1::ProduceResponse, ApiError> {
-        let Self { broker, ticket, mut span, throttle, immediate } = self;
+        let Self { broker, ticket, client, mut span, throttle, immediate } = self;
         if let Some(response) = immediate {
             return Ok(response);
         }
@@ -168,7 +177,8 @@ impl PendingAppend {
                 Err(ApiError::new(ErrorReason::LeadershipLost, error.message))
             }
         };
-        let produced = produced.inspect_err(|error| span.fail(error))?;
+        let record_error = |error: &ApiError| client.iter().for_each(|it| it.record_error(error));
+        let produced = produced.inspect_err(record_error).inspect_err(|error| span.fail(error))?;
         Ok(v1::ProduceResponse {
             header: broker.header(),
             base_offset: Some(produced.base_offset),

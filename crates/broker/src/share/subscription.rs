@@ -69,7 +69,9 @@ const MAX_CACHED_TOPICS: usize = 16;
 /// Returns the queue's topics, or else the one with its name.
 pub(super) async fn topics(call: Call<'_>, group: &Arc<str>) -> Result<Vec<String>, ApiError> {
     let described = describe_or_default(call, group).await?;
-    if described.group.is_none() && !call.broker.settings.auto_create_topics {
+    if described.group.is_none()
+        && !(call.broker.settings.auto_create_topics)(&call.broker.metadata.image())
+    {
         call.context.authorize(&Permission::topic(Read, group))?;
         if call.broker.metadata.current_image(call.deadline).await?.topic_by_name(group).is_none() {
             let message = format!("neither a queue nor a topic is named `{group}`");

@@ -3,6 +3,7 @@
 mod autopilot;
 mod bundle;
 mod check;
+mod clients;
 mod config;
 mod disk;
 mod drain;
@@ -40,6 +41,7 @@ pub(crate) enum Command {
     Info(Info),
     Health(Health),
     Check(check::Check),
+    Clients(clients::Clients),
     Config(config::Config),
     Disk(disk::Disk),
     Add(members::Add),
@@ -110,6 +112,7 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
             return Ok(if status.is_healthy() { ExitCode::SUCCESS } else { ExitCode::FAILURE });
         }
         Command::Check(args) => return check::run(&args).await,
+        Command::Clients(args) => clients::run(&args).await?,
         Command::Config(args) => config::run(args).await?,
         Command::Disk(args) => return disk::run(&args).await,
         Command::Add(args) => members::add(&args).await?,

@@ -21,6 +21,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("topic create jobs --partitions 1 --replication-factor 2", "jobs"),
     ("topic list", "jobs"),
     ("cluster disk", "node-3"),
+    ("cluster clients", "grpc"),
     ("cluster check", "write and read"),
     ("topic alter jobs --config retention.ms=3600000", "1h"),
     ("topic describe jobs", "retention.ms"),

@@ -3,20 +3,6 @@
 use super::{Compression, MAX_RECORDS_PER_BATCH};
 use thiserror::Error;
 
-/// Features of a batch that only nodes may use.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-pub enum Reserved {
-    /// Timestamps set by the leader (attribute bit 3).
-    #[error("append-time timestamps")]
-    LogAppendTime,
-    /// A control batch (attribute bit 5).
-    #[error("the control attribute")]
-    Control,
-    /// A delete horizon in the base timestamp (attribute bit 6).
-    #[error("a delete horizon")]
-    DeleteHorizon,
-}
-
 /// Why bytes are not a valid batch.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum FormatError {
@@ -86,17 +72,9 @@ pub enum FormatError {
         /// The delta in the batch.
         delta: i32,
     },
-    /// The header's largest timestamp is not that of the records.
-    #[error("max timestamp is {stated}, that of the records is {actual}")]
-    MaxTimestamp {
-        /// In the header.
-        stated: i64,
-        /// Of the records.
-        actual: i64,
-    },
-    /// Well-formed, but not allowed in a client's batch.
-    #[error("a client's batch must not have {0}")]
-    Reserved(Reserved),
+    /// Only nodes write control batches.
+    #[error("a client's batch must not have the control attribute")]
+    Control,
     /// The compressed records are invalid.
     #[error("{codec:?}: {reason}")]
     Decompress {

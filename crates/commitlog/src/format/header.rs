@@ -11,7 +11,7 @@ pub const HEADER_LEN: usize = 61;
 /// Version of the batch layout.
 const MAGIC: i8 = 2;
 
-const COMPRESSION: u16 = 0b111;
+pub(super) const COMPRESSION: u16 = 0b111;
 pub(super) const APPEND_TIME: u16 = 1 << 3;
 pub(super) const TRANSACTIONAL: u16 = 1 << 4;
 pub(super) const CONTROL: u16 = 1 << 5;
@@ -268,11 +268,11 @@ impl BatchHeader {
     }
 }
 
-/// Accepts the leader epoch -1, which Kafka's clients write and no stored batch has: the
+/// Accepts a negative leader epoch, which Kafka's clients write and no stored batch has: the
 /// leader stamps its own over it, and the CRC does not cover it.
 pub(super) fn know_no_epoch(bytes: &mut [u8]) {
     const EPOCH: std::ops::Range<usize> = 12..16;
-    if bytes.get(EPOCH) == Some(&[0xff; 4]) {
+    if bytes.get(EPOCH).is_some_and(|epoch| epoch[0].cast_signed() < 0) {
         bytes[EPOCH].fill(0);
     }
 }

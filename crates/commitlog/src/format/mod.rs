@@ -26,6 +26,7 @@ mod error;
 mod header;
 mod legacy;
 mod marker;
+mod normalize;
 mod premise;
 mod records;
 mod rewrite;
@@ -40,7 +41,7 @@ pub use conditions::{Conditions, KeyCondition, KeyHash};
 pub use encode::{
     BatchOptions, encode_batch, encoded_len_bound, encoded_len_of, encoded_record_len,
 };
-pub use error::{FormatError, Reserved};
+pub use error::FormatError;
 pub use header::{BatchHeader, HEADER_LEN, batch_headers, check_batch, dated};
 pub use legacy::upgrade_message;
 pub use marker::{EndTxnMarker, TxnOutcome, decode_marker, encode_marker};

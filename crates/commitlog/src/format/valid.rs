@@ -3,11 +3,12 @@
 use super::conditions::{Conditions, KeyChecks};
 use super::encode::{compress, seal};
 use super::header::{forget_producer, know_no_epoch};
+use super::normalize::{normalize_header, renumber};
 use super::records::parse_record;
 use super::varint::{Cursor, Input};
 use super::{
     BatchHeader, CRC_START, Compression, FormatError, HEADER_LEN, MAX_HEADERS_PER_BATCH,
-    MAX_RECORDS_PER_BATCH, Placeholder, Premise, Reserved, TimestampType, check_batch, codec,
+    MAX_RECORDS_PER_BATCH, Placeholder, Premise, TimestampType, check_batch, codec,
     codec::Inflated, decode_marker, encode_placeholder,
 };
 use bytes::BytesMut;
@@ -56,24 +57,29 @@ impl Records {
 impl ValidBatch {
     /// Validates `bytes`, which come from a client, and takes them. A `Bytes` that shares its
     /// buffer is copied, so that it can be stamped. Compressed records are decompressed for
-    /// the check and stay compressed.
+    /// the check and stay compressed. As in Kafka, the leader corrects the maximum timestamp, the
+    /// timestamp type and the offsets of the records.
     ///
     /// # Errors
     /// Anything but exactly one batch of at most `max_batch_bytes`, of magic 2, with a valid
-    /// CRC, with at least one record, with every record well-framed and numbered from 0;
-    /// and [`Reserved`] for features that only nodes may use.
+    /// CRC, with at least one record, with every record well-framed; and a control batch.
     pub fn new(bytes: impl Into<BytesMut>, max_batch_bytes: usize) -> Result<Self, FormatError> {
         let mut bytes = bytes.into();
         know_no_epoch(&mut bytes);
-        let header = check_whole(&bytes, max_batch_bytes)?;
-        check_reserved(&header)?;
-        check_counts(&header)?;
-        let records = check_records(&header, &bytes)?;
-        // Clients disagree on the header's value if no record has a time.
-        if records.max_timestamp >= 0 && records.max_timestamp != header.max_timestamp {
-            let (stated, actual) = (header.max_timestamp, records.max_timestamp);
-            return Err(FormatError::MaxTimestamp { stated, actual });
+        normalize_header(&mut bytes);
+        let mut header = check_whole(&bytes, max_batch_bytes)?;
+        if header.is_control() {
+            return Err(FormatError::Control);
         }
+        check_counts(&header)?;
+        let records = match check_records(&header, &bytes) {
+            Err(FormatError::OffsetDelta { .. }) => {
+                bytes = renumber(&header, bytes.freeze())?;
+                header = check_whole(&bytes, max_batch_bytes)?;
+                check_records(&header, &bytes)?
+            }
+            records => records?,
+        };
         Ok(Self::checked(bytes, header, records))
     }
 
@@ -87,7 +93,7 @@ impl ValidBatch {
         know_no_epoch(&mut bytes);
         let header = check_whole(&bytes, MAX_BATCH_BYTES)?;
         if header.is_control() {
-            return Err(FormatError::Reserved(Reserved::Control));
+            return Err(FormatError::Control);
         }
         check_record_count(&header)?;
         let records = check_records(&header, &bytes)?;
@@ -121,7 +127,15 @@ impl ValidBatch {
         Self { origin: Origin::Mirror, ..Self::checked(bytes, header, records) }
     }
 
-    fn checked(bytes: BytesMut, header: BatchHeader, records: Records) -> Self {
+    fn checked(mut bytes: BytesMut, mut header: BatchHeader, records: Records) -> Self {
+        // Retention and searches by time trust the header. For records without a time, see
+        // `set_arrival_time`.
+        if records.max_timestamp >= 0
+            && records.max_timestamp != header.max_timestamp
+            && header.timestamp_type() == TimestampType::CreateTime
+        {
+            header.set_max_timestamp(&mut bytes, records.max_timestamp);
+        }
         let premise = Premise::Nothing;
         Self {
             bytes,
@@ -309,25 +323,16 @@ fn check_whole(bytes: &[u8], max_batch_bytes: usize) -> Result<BatchHeader, Form
     if bytes.len() > max_batch_bytes {
         return Err(FormatError::TooLarge { size: bytes.len(), limit: max_batch_bytes });
     }
+    // A message of an older format can be shorter than a header.
+    if let Some(magic @ 0..=1) = bytes.get(16) {
+        return Err(FormatError::Magic(magic.cast_signed()));
+    }
     let header = check_batch(bytes)?;
     let extra = bytes.len() - header.total_len();
     if extra != 0 {
         return Err(FormatError::Trailing { extra });
     }
     Ok(header)
-}
-
-fn check_reserved(header: &BatchHeader) -> Result<(), FormatError> {
-    let reserved = if header.is_control() {
-        Reserved::Control
-    } else if header.timestamp_type() == TimestampType::LogAppendTime {
-        Reserved::LogAppendTime
-    } else if header.delete_horizon_ms().is_some() {
-        Reserved::DeleteHorizon
-    } else {
-        return Ok(());
-    };
-    Err(FormatError::Reserved(reserved))
 }
 
 fn check_record_count(header: &BatchHeader) -> Result<(), FormatError> {

@@ -265,7 +265,9 @@ impl GroupCoordinator {
         id: PartitionId,
     ) -> Result<Vec<(GroupId, BTreeMap<PartitionId, OffsetRecord>)>, ApiError> {
         let read = self.runtime.call(id, |shard, batch, reply| {
-            let groups = shard.groups.iter().map(|(id, group)| (id.clone(), group.offsets.clone()));
+            let groups = shard.groups.iter().map(|(id, group)| {
+                (id.clone(), group.positions().map(|(of, it)| (*of, it.clone())).collect())
+            });
             batch.respond(reply, Ok(groups.collect()));
         });
         read.await

@@ -25,7 +25,21 @@ impl From<CoordinatorError> for ApiError {
         match error {
             CoordinatorError::Group(error) => error.into(),
             // Only Kafka clients cause these, and their adapter has an exact code for each.
-            CoordinatorError::Classic(error) => Self::new(R::InvalidRequest, error.to_string()),
+            CoordinatorError::Classic(error) => {
+                let reason = match error {
+                    ClassicError::MemberIdRequired(_) | ClassicError::UnknownMember => {
+                        R::UnknownMember
+                    }
+                    ClassicError::IllegalGeneration | ClassicError::RebalanceInProgress => {
+                        R::StaleMemberEpoch
+                    }
+                    ClassicError::UnreleasedInstance => R::UnreleasedInstance,
+                    ClassicError::FencedInstance => R::FencedInstance,
+                    ClassicError::Full => R::GroupFull,
+                    _ => R::InvalidRequest,
+                };
+                Self::new(reason, error.to_string())
+            }
             CoordinatorError::Api(error) => error,
         }
     }

@@ -16,6 +16,7 @@ use axum::routing::{get, post, put};
 use error::Failure;
 use http::{HeaderMap, Method, StatusCode, header};
 use ottla_broker::auth::Principal;
+use ottla_broker::clients::Protocol;
 use ottla_broker::connection::{Charge, Connection};
 use ottla_broker::{Broker, RequestContext};
 use ottla_proto::v1::ErrorReason as R;
@@ -110,13 +111,19 @@ impl Api {
             return Err(ApiError::new(R::AccessDenied, message).into());
         }
         let authorizer = self.broker.authorizer();
+        let [client_id, software] =
+            [CLIENT_ID_HEADER, "user-agent"].map(|it| text(it).unwrap_or_default());
+        let clients = self.broker.clients();
         let principal = match authorizer.is_disabled() {
             true => Principal::anonymous(),
-            false => {
-                authorizer
-                    .identify(session, headers.get(header::AUTHORIZATION).map(|it| it.as_bytes()))
-                    .await?
-            }
+            false => authorizer
+                .identify(session, headers.get(header::AUTHORIZATION).map(|it| it.as_bytes()))
+                .await
+                .inspect_err(|error| {
+                    clients
+                        .identify(session, Protocol::Rest, "", client_id, software)
+                        .record_error(error)
+                })?,
         };
         let media_type = text("content-type").and_then(|text| text.split(';').next());
         let is_json = media_type.is_some_and(|name| name.trim().eq_ignore_ascii_case(JSON))
@@ -131,9 +138,10 @@ impl Api {
         let json = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body);
         let body = serde_json::from_slice(if json.is_empty() { b"{}" } else { json });
         let body = body.map_err(|error| ApiError::invalid(format!("invalid body: {error}")))?;
-        let client_id = text(CLIENT_ID_HEADER).unwrap_or_default();
-        let context =
-            self.broker.context(principal, client_id, Some(session), Some(Arc::clone(&connection)));
+        let context = self
+            .broker
+            .context(principal, client_id, Some(session), Some(Arc::clone(&connection)))
+            .of_client(clients, Protocol::Rest, software);
         Ok(Call { context, headers, body, connection, charge })
     }
 }

@@ -35,15 +35,13 @@ impl Client {
         let too_large = || CloseReason::TooLarge(i32::try_from(length).unwrap_or(i32::MAX));
         let mut unread = Unread { socket, left: length, window: 0 };
         let (header, mut window) = header(unread.window(START_WINDOW_BYTES).await?)?;
+        self.admit(&header)?;
         if self.sasl.is_raw() || header.api_key != ProduceRequest::API.key {
             return Err(too_large());
         }
-        if !self.is_admitted(header.api_key) {
-            return Err(CloseReason::Unauthenticated);
-        }
         let (mut scanner, fields) = ProduceScanner::start(&header, &mut window)?;
         unread.advance_to(&window).await?;
-        let handler = self.handler(header.version, header.client_id.as_deref().unwrap_or_default());
+        let handler = self.handler(header.version);
         let mut parts = Vec::new();
         loop {
             let mut window = unread.window(PARTITION_WINDOW_BYTES).await?;
@@ -52,9 +50,11 @@ impl Client {
                 return Err(too_large());
             }
             unread.advance_to(&window).await?;
-            let ScannedPartition { topic, index, records_len } = partition;
+            let ScannedPartition { topic, topic_id, index, records_len } = partition;
+            let name =
+                handler.requested_name::<ProduceRequest>(&topic, topic_id).unwrap_or_default();
             let len = records_len.unwrap_or(0);
-            let is_oversized = self.broker.catalog().is_oversized(&topic, len);
+            let is_oversized = self.broker.catalog().is_oversized(&name, len);
             // The header of a discarded batch has its producer's sequence.
             let kept = if is_oversized { HEADER_LEN } else { len };
             // Once the batch is queued, the node's produce memory covers it.
@@ -65,7 +65,7 @@ impl Client {
             unread.skip(len - kept).await?;
             let records = records_len.is_some().then_some(batch);
             let partitions = vec![ProducePartition { index, records }];
-            let topics = vec![ProduceTopic { name: topic, partitions }];
+            let topics = vec![ProduceTopic { name: topic, topic_id, partitions }];
             let request = ProduceRequest { topics, ..fields.clone() };
             let discarded = is_oversized.then_some(Discarded::Oversized(len));
             parts.push(handler.produce(request, discarded, &mut self.produce).boxed().await);
@@ -88,7 +88,9 @@ fn merge(response: &mut ProduceResponse, part: ProduceResponse) {
     response.throttle_time_ms = part.throttle_time_ms;
     for topic in part.topics {
         match response.topics.last_mut() {
-            Some(last) if last.name == topic.name => last.partitions.extend(topic.partitions),
+            Some(last) if last.name == topic.name && last.topic_id == topic.topic_id => {
+                last.partitions.extend(topic.partitions)
+            }
             _ => response.topics.push(topic),
         }
     }

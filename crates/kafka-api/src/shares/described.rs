@@ -57,21 +57,24 @@ impl Handler {
     ) -> DescribeShareGroupOffsetsResponse {
         let mut groups = Vec::new();
         for ShareGroupOffsetsWanted { group_id, topics } in request.groups {
-            let found =
-                match self.call(v1::DescribeShareGroupRequest { group: group_id.clone() }).await {
-                    Ok(found) => found,
-                    Err(error) => {
-                        let error_code = of_coordinator(&error);
-                        let error_message = Some(error.message);
-                        groups.push(ShareGroupOffsets {
-                            group_id,
-                            error_code,
-                            error_message,
-                            ..Default::default()
-                        });
-                        continue;
-                    }
-                };
+            let found = match self
+                .call(v1::DescribeShareGroupRequest { group: group_id.clone() })
+                .await
+            {
+                Ok(found) => found,
+                Err(error) if error.reason == v1::ErrorReason::UnknownGroup => Default::default(),
+                Err(error) => {
+                    let error_code = of_coordinator(&error);
+                    let error_message = Some(error.message);
+                    groups.push(ShareGroupOffsets {
+                        group_id,
+                        error_code,
+                        error_message,
+                        ..Default::default()
+                    });
+                    continue;
+                }
+            };
             let is_requested = |one: &&v1::SharePartition| {
                 topics.as_ref().is_none_or(|topics| {
                     let index = int32(one.partition);
@@ -91,6 +94,21 @@ impl Handler {
                     lag: offset_number(one.ready + one.leased + one.later + one.dead + one.unread),
                     ..SharePartitionOffset::default()
                 });
+            }
+            for topic in
+                topics.iter().flatten().filter(|it| self.context.can_see_topic(&it.topic_name))
+            {
+                let partitions = by_topic.entry(topic.topic_name.clone()).or_default();
+                let mut missing = unique(topic.partitions.clone());
+                partitions.iter().for_each(|it| _ = missing.remove(&it.partition_index));
+                partitions.extend(missing.into_iter().map(|partition_index| {
+                    SharePartitionOffset {
+                        partition_index,
+                        start_offset: -1,
+                        lag: -1,
+                        ..Default::default()
+                    }
+                }));
             }
             let topic = |(topic_name, partitions): (String, _)| {
                 let id = catalog.topic(&topic_name).map(|topic| id_of(topic.id));

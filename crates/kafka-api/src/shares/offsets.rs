@@ -73,10 +73,10 @@ impl Handler {
     }
 }
 
-/// A negative offset becomes one that is out of range.
+/// In Kafka a negative offset resets the partition, and a queue starts at the earliest record.
 fn starts(topic: &ShareTopicStarts) -> (String, Vec<(u32, u64)>) {
     let start = |one: &SharePartitionStart| {
-        (partition_index(one.partition_index), u64::try_from(one.start_offset).unwrap_or(u64::MAX))
+        (partition_index(one.partition_index), u64::try_from(one.start_offset).unwrap_or(0))
     };
     (topic.topic_name.clone(), topic.partitions.iter().map(start).collect())
 }

@@ -30,6 +30,7 @@ structures! {
         name: String,
         value: Option<String>,
         read_only: bool,
+        is_default: bool [..=0],
         config_source: i8 [1..] = -1,
         is_sensitive: bool,
         synonyms: Vec<ConfigSynonym> [1..],

@@ -220,5 +220,6 @@ structures! {
     DeletedGroup {
         group_id: String,
         error_code: ErrorCode,
+        error_message: Option<String> [3..],
     }
 }

@@ -11,7 +11,8 @@ structures! {
         topics: Vec<ProduceTopic>,
     }
     ProduceTopic {
-        name: String,
+        name: String [..=12],
+        topic_id: [u8; 16] [13..],
         partitions: Vec<ProducePartition>,
     }
     ProducePartition {
@@ -23,7 +24,8 @@ structures! {
         throttle_time_ms: i32 [1..],
     }
     ProducedTopic {
-        name: String,
+        name: String [..=12],
+        topic_id: [u8; 16] [13..],
         partitions: Vec<ProducedPartition>,
     }
     ProducedPartition {
@@ -41,7 +43,7 @@ structures! {
     }
 
     FetchRequest {
-        replica_id: i32 = -1,
+        replica_id: i32 [..=14] = -1,
         max_wait_ms: i32,
         min_bytes: i32,
         max_bytes: i32 [3..] = i32::MAX,
@@ -53,7 +55,8 @@ structures! {
         rack_id: String [11..],
     }
     FetchTopic {
-        name: String,
+        name: String [..=12],
+        topic_id: [u8; 16] [13..],
         partitions: Vec<FetchPartition>,
     }
     FetchPartition {
@@ -65,7 +68,8 @@ structures! {
         max_bytes: i32,
     }
     ForgottenTopic {
-        name: String,
+        name: String [..=12],
+        topic_id: [u8; 16] [13..],
         partitions: Vec<i32>,
     }
     FetchResponse {
@@ -75,7 +79,8 @@ structures! {
         topics: Vec<FetchedTopic>,
     }
     FetchedTopic {
-        name: String,
+        name: String [..=12],
+        topic_id: [u8; 16] [13..],
         partitions: Vec<FetchedPartition>,
     }
     FetchedPartition {
@@ -109,6 +114,7 @@ structures! {
         index: i32,
         current_leader_epoch: i32 [4..] = -1,
         timestamp: i64,
+        max_num_offsets: i32 [..=0] = 1,
     }
     ListOffsetsResponse {
         throttle_time_ms: i32 [2..],
@@ -121,8 +127,9 @@ structures! {
     ListedOffset {
         index: i32,
         error_code: ErrorCode,
-        timestamp: i64 = -1,
-        offset: i64 = -1,
+        old_style_offsets: Vec<i64> [..=0],
+        timestamp: i64 [1..] = -1,
+        offset: i64 [1..] = -1,
         leader_epoch: i32 [4..] = -1,
     }
 

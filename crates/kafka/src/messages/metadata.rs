@@ -22,6 +22,7 @@ structures! {
         controller_id: i32 [1..] = -1,
         topics: Vec<MetadataTopic>,
         cluster_authorized_operations: i32 [8..=10] = NO_OPERATIONS,
+        error_code: ErrorCode [13..],
     }
     MetadataBroker {
         node_id: i32,

@@ -1,6 +1,6 @@
 //! The messages, as Kafka's own definitions have them
 //! (`clients/src/main/resources/common/message`). Names are Kafka's; versions that are not
-//! offered have no fields here. Of the tagged fields only the cluster's features are needed: all have defaults.
+//! offered have no fields here. Tagged fields are optional, and most are omitted.
 
 mod api_versions;
 mod configs;

@@ -36,13 +36,15 @@ structures! {
         topics: Vec<OffsetCommitTopic>,
     }
     OffsetCommitTopic {
-        name: String,
+        name: String [..=9],
+        topic_id: [u8; 16] [10..],
         partitions: Vec<OffsetCommitPartition>,
     }
     OffsetCommitPartition {
         index: i32,
         committed_offset: i64,
         committed_leader_epoch: i32 [6..] = -1,
+        commit_timestamp: i64 [1..=1] = -1,
         committed_metadata: Option<String>,
     }
     OffsetCommitResponse {
@@ -50,7 +52,8 @@ structures! {
         topics: Vec<CommittedTopic>,
     }
     CommittedTopic {
-        name: String,
+        name: String [..=9],
+        topic_id: [u8; 16] [10..],
         partitions: Vec<PartitionError>,
     }
     PartitionError {
@@ -72,7 +75,8 @@ structures! {
         topics: Option<Vec<OffsetFetchTopic>>,
     }
     OffsetFetchTopic {
-        name: String,
+        name: String [..=9],
+        topic_id: [u8; 16] [10..],
         partition_indexes: Vec<i32>,
     }
     OffsetFetchResponse {
@@ -87,7 +91,8 @@ structures! {
         error_code: ErrorCode,
     }
     FetchedOffsetsTopic {
-        name: String,
+        name: String [..=9],
+        topic_id: [u8; 16] [10..],
         partitions: Vec<FetchedOffset>,
     }
     FetchedOffset {

@@ -22,6 +22,7 @@ structures! {
         topics: Vec<LogDirTopic>,
         total_bytes: i64 [4..] = -1,
         usable_bytes: i64 [4..] = -1,
+        is_cordoned: bool [5..],
     }
     LogDirTopic {
         name: String,

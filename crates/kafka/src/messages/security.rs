@@ -29,7 +29,7 @@ structures! {
         resource_type: i8,
         /// Null: any.
         resource_name: Option<String>,
-        pattern_type: i8 = 3,
+        pattern_type: i8 [1..] = 3,
         principal: Option<String>,
         host: Option<String>,
         operation: i8,
@@ -44,7 +44,7 @@ structures! {
     AclsOfResource {
         resource_type: i8,
         resource_name: String,
-        pattern_type: i8 = 3,
+        pattern_type: i8 [1..] = 3,
         acls: Vec<AclDescription>,
     }
     AclDescription {
@@ -61,7 +61,7 @@ structures! {
     AclCreation {
         resource_type: i8,
         resource_name: String,
-        pattern_type: i8 = 3,
+        pattern_type: i8 [1..] = 3,
         principal: String,
         host: String,
         operation: i8,
@@ -93,7 +93,7 @@ structures! {
         error_message: Option<String>,
         resource_type: i8,
         resource_name: String,
-        pattern_type: i8 = 3,
+        pattern_type: i8 [1..] = 3,
         principal: String,
         host: String,
         operation: i8,

@@ -37,6 +37,7 @@ structures! {
         num_partitions: i32 [5..] = -1,
         replication_factor: i16 [5..] = -1,
         configs: Option<Vec<CreatedTopicConfig>> [5..],
+        @0 topic_config_error_code: ErrorCode [5..],
     }
     CreatedTopicConfig {
         name: String,

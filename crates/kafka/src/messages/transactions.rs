@@ -1,6 +1,6 @@
 //! Transactions: begun, added to, ended and shown.
 
-use super::CommittedTopic;
+use super::PartitionError;
 use crate::ErrorCode;
 
 structures! {
@@ -62,7 +62,8 @@ structures! {
         topics: Vec<TxnOffsetCommitTopic>,
     }
     TxnOffsetCommitTopic {
-        name: String,
+        name: String [..=5],
+        topic_id: [u8; 16] [6..],
         partitions: Vec<TxnOffsetCommitPartition>,
     }
     TxnOffsetCommitPartition {
@@ -73,7 +74,12 @@ structures! {
     }
     TxnOffsetCommitResponse {
         throttle_time_ms: i32,
-        topics: Vec<CommittedTopic>,
+        topics: Vec<TxnCommittedTopic>,
+    }
+    TxnCommittedTopic {
+        name: String [..=5],
+        topic_id: [u8; 16] [6..],
+        partitions: Vec<PartitionError>,
     }
 
     DescribeTransactionsRequest {
@@ -148,6 +154,7 @@ structures! {
         committed: bool,
         topics: Vec<TxnTopic>,
         coordinator_epoch: i32,
+        transaction_version: i8 [2..],
     }
     WriteTxnMarkersResponse {
         markers: Vec<WrittenMarker>,

@@ -61,7 +61,7 @@ impl Connection {
     /// The newest version that both sides support.
     pub(crate) fn version<R: Request>(&self) -> Option<i16> {
         let theirs = self.versions.iter().find(|api| api.api_key == R::API.key)?;
-        let version = theirs.max_version.min(*R::API.versions.end());
+        let version = theirs.max_version.min(R::API.newest_by_name());
         (version >= theirs.min_version && R::API.versions.contains(&version)).then_some(version)
     }
 

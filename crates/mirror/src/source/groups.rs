@@ -147,8 +147,11 @@ impl Source {
                 code => format!("group {group:?}: {}", explain(code)),
             })
         };
-        let topics =
-            vec![OffsetCommitTopic { name: topic.to_owned(), partitions: vec![partition] }];
+        let topics = vec![OffsetCommitTopic {
+            name: topic.to_owned(),
+            partitions: vec![partition],
+            ..Default::default()
+        }];
         let request =
             OffsetCommitRequest { group_id: group.to_owned(), topics, ..Default::default() };
         loop {
@@ -223,7 +226,7 @@ impl Source {
         for FetchedOffsetsGroup { group_id: name, topics, error_code } in groups {
             let Some(group) = all.get_mut(&GroupKey { name, is_share: false }) else { continue };
             group.note(error_code);
-            for FetchedOffsetsTopic { name, partitions } in topics {
+            for FetchedOffsetsTopic { name, partitions, .. } in topics {
                 for partition in partitions {
                     group.note(partition.error_code);
                     group.add(

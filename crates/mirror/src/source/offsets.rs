@@ -24,7 +24,12 @@ pub(crate) async fn list_offsets(
     let requested = partitions.iter().map(|&(topic, index, current_leader_epoch)| {
         (
             topic,
-            ListOffsetsPartition { index: index.cast_signed(), current_leader_epoch, timestamp },
+            ListOffsetsPartition {
+                index: index.cast_signed(),
+                current_leader_epoch,
+                timestamp,
+                ..Default::default()
+            },
         )
     });
     let request = ListOffsetsRequest {
@@ -69,7 +74,11 @@ pub(crate) async fn sample<T: Send + 'static>(
                 },
             )
         });
-        let topics = by_topic(partitions, |name, partitions| FetchTopic { name, partitions });
+        let topics = by_topic(partitions, |name, partitions| FetchTopic {
+            name,
+            partitions,
+            ..Default::default()
+        });
         let request = FetchRequest {
             max_wait_ms: 250,
             min_bytes: 1,

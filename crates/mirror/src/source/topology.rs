@@ -53,6 +53,12 @@ impl Topology {
     }
 
     fn read(response: MetadataResponse, expected: Option<&str>) -> Result<Self> {
+        if response.error_code != ErrorCode::None {
+            return Err(unavailable(format!(
+                "the source returns no metadata: {:?}",
+                response.error_code
+            )));
+        }
         let cluster_id = response.cluster_id.unwrap_or_default();
         if let Some(expected) = expected.filter(|expected| *expected != cluster_id) {
             return Err(unavailable(format!(

@@ -45,13 +45,6 @@ pub(super) const FIXED: &[NodeOption] = &[
          Default: all, with plain and oauth only over TLS.",
     ),
     fixed(
-        "auto_create_topics",
-        NodeValue::Flag,
-        NodeDefault::Flag(false),
-        "Whether a Kafka client's request for a missing topic creates it, with `num_partitions` \
-         partitions. Also lets a worker wait for a queue that does not exist.",
-    ),
-    fixed(
         "catch_up_min_bytes_per_second",
         NodeValue::Number(0, 1 << 40),
         NodeDefault::Number(0),

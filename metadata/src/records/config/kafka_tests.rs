@@ -94,7 +94,6 @@ fn a_new_topic_describes_the_options_of_kafka_4() {
     });
     assert_eq!(described.len(), KAFKA_4.len());
     for (entry, (name, default)) in described.iter().zip(KAFKA_4) {
-        let default = if name == "max.message.bytes" { "1048576" } else { default };
         assert_eq!((entry.info.name, &*entry.value), (name, default));
         assert_eq!(entry.no_effect, topic_option(name).is_none(), "{name}");
         assert_eq!(entry.no_effect, entry.info.what.starts_with("Has no effect: "), "{name}");

@@ -208,7 +208,7 @@ options! {
     max_compaction_lag_ms: u64 = "max.compaction.lag.ms", MAX_LONG, 1, MAX_LONG;
     /// The maximum size of a record batch.
     max_message_bytes: u32 = "max.message.bytes",
-        1024 * 1024, MIN_MAX_MESSAGE_BYTES, MAX_MAX_MESSAGE_BYTES;
+        1024 * 1024 + 12, MIN_MAX_MESSAGE_BYTES, MAX_MAX_MESSAGE_BYTES;
     /// How far a record's timestamp may be ahead of the leader's clock. A timestamp in the far
     /// future would block retention. The largest value means no limit.
     message_timestamp_after_max_ms: u64 = "message.timestamp.after.max.ms", HOUR_MS, 0, MAX_LONG;

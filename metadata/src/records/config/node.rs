@@ -46,6 +46,26 @@ const FIRST: [&str; 12] = [
     "shutdown_timeout_ms",
 ];
 
+/// Kafka's dynamic broker options for its thread pools and buffers. Ignoring them is harmless, unlike
+/// an unknown name, which may be meant to keep or protect data.
+const KAFKA_TUNING: [&str; 15] = [
+    "background.threads",
+    "log.cleaner.io.buffer.load.factor",
+    "log.cleaner.io.buffer.size",
+    "log.cleaner.threads",
+    "num.io.threads",
+    "num.network.threads",
+    "num.recovery.threads.per.data.dir",
+    "num.replica.fetchers",
+    "remote.fetch.max.wait.ms",
+    "remote.list.offsets.request.timeout.ms",
+    "remote.log.index.file.cache.total.size.bytes",
+    "remote.log.manager.copier.thread.pool.size",
+    "remote.log.manager.expiration.thread.pool.size",
+    "remote.log.manager.follower.thread.pool.size",
+    "remote.log.reader.threads",
+];
+
 const MIB: u64 = 1024 * 1024;
 const GIB: u64 = 1024 * MIB;
 const DAY_MS: u64 = 86_400_000;
@@ -64,8 +84,7 @@ macro_rules! dynamic_options {
         #[serde(from = "BTreeMap<String, String>", into = "BTreeMap<String, String>")]
         pub struct NodeOptions {
             $($(#[doc = $doc])* pub $field: Option<$type>,)*
-            /// Options that another release set and that this one cannot parse, by name. They
-            /// are stored and ignored.
+            /// Options that are stored and ignored: those of another release, and Kafka's tuning.
             pub unknown: BTreeMap<String, String>,
         }
 
@@ -83,6 +102,9 @@ macro_rules! dynamic_options {
             /// # Errors
             /// The option is unknown or needs a restart, or the value is out of bounds.
             pub fn set(&mut self, name: &str, value: &str) -> Result<(), ConfigError> {
+                if let Some(name) = Self::kafka_tuning(name) {
+                    return self.set_tuning(name, value);
+                }
                 let option = dynamic(name)?;
                 match name {
                     $(stringify!($field) => self.$field = Some(option.parse(value)?),)*
@@ -97,10 +119,10 @@ macro_rules! dynamic_options {
             /// # Errors
             /// The option is unknown or needs a restart.
             pub fn unset(&mut self, name: &str) -> Result<(), ConfigError> {
-                dynamic(name)?;
                 match name {
                     $(stringify!($field) => self.$field = None,)*
-                    _ => unreachable!("dynamic options are the fields"),
+                    _ if Self::kafka_tuning(name).is_some() => {}
+                    _ => _ = dynamic(name)?,
                 }
                 self.unknown.remove(name);
                 Ok(())
@@ -131,6 +153,9 @@ macro_rules! dynamic_options {
 }
 
 dynamic_options! {
+    /// Whether a Kafka client's request for a missing topic creates it, with `num_partitions`
+    /// partitions. Also lets a worker wait for a queue that does not exist.
+    auto_create_topics: bool = NodeValue::Flag, NodeDefault::Flag(false);
     /// The maximum total rate at which the node replicates to out-of-sync followers. 0 means no
     /// limit. In-sync followers always have priority.
     catch_up_bytes_per_second: u64 = COPY_SPEED, NodeDefault::Number(0);
@@ -219,6 +244,23 @@ fn dynamic(name: &str) -> Result<&'static NodeOption, ConfigError> {
 }
 
 impl NodeOptions {
+    /// Finds a Kafka broker option that can be set, but has no effect.
+    #[must_use]
+    pub fn kafka_tuning(name: &str) -> Option<&'static str> {
+        KAFKA_TUNING.into_iter().find(|known| *known == name)
+    }
+
+    fn set_tuning(&mut self, name: &'static str, value: &str) -> Result<(), ConfigError> {
+        let invalid = |_| ConfigError::BadValue {
+            name,
+            value: value.to_owned(),
+            expected: "a number".to_owned(),
+        };
+        let number: f64 = value.trim().parse().map_err(invalid)?;
+        self.unknown.insert(name.to_owned(), number.to_string());
+        Ok(())
+    }
+
     /// The options that are set, by name.
     #[must_use]
     pub fn set_options(&self) -> BTreeMap<String, String> {

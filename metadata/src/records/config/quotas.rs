@@ -4,6 +4,7 @@
 
 use super::values::OptionValue;
 use serde::Deserialize;
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -33,7 +34,8 @@ impl Quota {
     }
 
     /// The lowest valid rate. With less, the largest batch would take hours.
-    fn least(self) -> u64 {
+    #[must_use]
+    pub fn least(self) -> u64 {
         match self {
             Self::ProducerBytes | Self::ConsumerBytes => 1024,
             Self::Requests => 1,
@@ -53,8 +55,15 @@ impl ClientQuotas {
     /// What the name of a user begins with here, as in `user:alice`.
     pub const USER: &str = "user:";
 
+    /// Joins a user and a client id, as in `user:alice/client:batch`. Either may be `*`.
+    pub const CLIENT: &str = "/client:";
+    /// Applies to each user without a quota of its own.
+    const OTHER_USERS: &str = "user:*";
+    /// A comma within a name, such as a certificate's subject.
+    const ESCAPED_COMMA: &str = "%2C";
+
     /// Description of valid quotas.
-    pub const EXPECTED: &str = "ID:QUOTA=NUMBER[,…], each once: a client id, user:NAME, or * for all others; \
+    pub const EXPECTED: &str = "ID:QUOTA=NUMBER[,…], each once: a client id, user:NAME, user:NAME/client:ID, or * for all others; \
                                 producer_byte_rate or consumer_byte_rate (from 1024) or \
                                 request_rate; 0 for no limit";
 
@@ -67,15 +76,25 @@ impl ClientQuotas {
         self.0.is_empty()
     }
 
-    /// Whose quotas count for a request: those of its user if it has any, or else those of its
-    /// client id. Nobody takes the quotas of a user by a client id that looks like one.
+    /// The account that a request is charged to, by Kafka's order of precedence. A client id that looks
+    /// like a user does not get that user's account.
     #[must_use]
-    pub fn payer<'a>(&self, user: Option<&'a str>, id: &'a str) -> &'a str {
-        match user {
-            Some(user) if self.names(user) => user,
-            _ if id.starts_with(Self::USER) && self.names(id) => Self::OTHERS,
-            _ => id,
+    pub fn payer<'a>(&self, user: Option<&'a str>, id: &'a str) -> Cow<'a, str> {
+        let id = if id.starts_with(Self::USER) { Self::OTHERS } else { id };
+        let Some(user) = user else { return id.into() };
+        match Self::user_entries(user, Some(id)).find(|entry| self.names(entry)) {
+            Some(entry) if entry.contains(Self::CLIENT) => [user, Self::CLIENT, id].concat().into(),
+            Some(_) => user.into(),
+            None => id.into(),
         }
+    }
+
+    /// The entries that can apply to a user, the most specific first.
+    fn user_entries<'a>(user: &'a str, id: Option<&'a str>) -> impl Iterator<Item = Cow<'a, str>> {
+        [user, Self::OTHER_USERS].into_iter().flat_map(move |user| {
+            let ids = id.into_iter().flat_map(|id| [id, Self::OTHERS]);
+            ids.map(move |id| [user, Self::CLIENT, id].concat().into()).chain([user.into()])
+        })
     }
 
     /// Whether this client id has a quota of its own.
@@ -84,11 +103,16 @@ impl ClientQuotas {
         self.0.contains_key(id)
     }
 
-    /// The rate per second that a client id is allowed; 0: no limit.
+    /// The rate per second of an account. 0 means no limit.
     #[must_use]
     pub fn rate(&self, id: &str, quota: Quota) -> u64 {
         let of = |id: &str| self.0.get(id)?.get(&quota).copied();
-        of(id).or_else(|| of(Self::OTHERS)).unwrap_or(0)
+        let own = match id.split_once(Self::CLIENT) {
+            _ if !id.starts_with(Self::USER) => of(id),
+            Some((user, id)) => Self::user_entries(user, Some(id)).find_map(|it| of(&it)),
+            None => Self::user_entries(id, None).find_map(|it| of(&it)),
+        };
+        own.or_else(|| of(Self::OTHERS)).unwrap_or(0)
     }
 
     /// Every quota that is set, with its client id; 0: no limit.
@@ -121,7 +145,8 @@ impl ClientQuotas {
         // The characters that a request header can contain.
         let is_id = !id.is_empty() && id.bytes().all(|byte| matches!(byte, b' '..=b'~'));
         let fits = is_id && (number == 0 || number >= quota.least());
-        let before = self.0.entry(id.to_owned()).or_default().insert(quota, number);
+        let before =
+            self.0.entry(id.replace(Self::ESCAPED_COMMA, ",")).or_default().insert(quota, number);
         (fits && before.is_none()).then_some(())
     }
 }
@@ -130,6 +155,7 @@ impl fmt::Display for ClientQuotas {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut between = "";
         for (id, quotas) in &self.0 {
+            let id = id.replace(',', Self::ESCAPED_COMMA);
             for (quota, number) in quotas {
                 write!(f, "{between}{id}:{}={number}", quota.as_str())?;
                 between = ",";

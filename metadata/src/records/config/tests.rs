@@ -38,7 +38,7 @@ fn defaults_are_kafkas_but_for_safety() {
             "local.retention.bytes=-2 Default",
             "local.retention.ms=-2 Default",
             "max.compaction.lag.ms=9223372036854775807 Default",
-            "max.message.bytes=1048576 Default",
+            "max.message.bytes=1048588 Default",
             "message.timestamp.after.max.ms=3600000 Default",
             "message.timestamp.before.max.ms=9223372036854775807 Default",
             "message.timestamp.type=CreateTime Default",
@@ -174,7 +174,29 @@ fn the_quotas_of_a_user_are_for_nobody_else() {
     assert_eq!(quotas.payer(Some("user:alice"), "batch"), "user:alice");
     assert_eq!(quotas.payer(Some("user:bob"), "batch"), "batch");
     assert_eq!(quotas.payer(None, "user:alice"), ClientQuotas::OTHERS);
-    assert_eq!(quotas.payer(None, "user:bob"), "user:bob", "it has none");
+    assert_eq!(quotas.payer(None, "user:bob"), ClientQuotas::OTHERS);
+}
+
+#[test]
+fn the_most_specific_quota_applies() {
+    let entries = [
+        "user:a,b/client:c",
+        "user:a,b/client:*",
+        "user:a,b",
+        "user:*/client:c",
+        "user:*/client:*",
+        "user:*",
+        "c",
+        "*",
+    ];
+    let mut quotas = ClientQuotas::default();
+    for (rate, entry) in (1..).zip(entries.into_iter().rev()) {
+        quotas.set(entry, Quota::Requests, Some(rate));
+        let payer = quotas.payer(Some("user:a,b"), "c");
+        assert_eq!(payer, entry.replace("user:*", "user:a,b").replace('*', "c"));
+        assert_eq!(quotas.rate(&payer, Quota::Requests), rate);
+    }
+    assert_eq!(ClientQuotas::parse(&quotas.to_string()), Ok(quotas));
 }
 
 #[test]

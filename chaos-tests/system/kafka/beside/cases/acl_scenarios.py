@@ -91,6 +91,7 @@ def validation(f: Fixture, version: int) -> None:
         "IPv6 address": {"Host": "::1"},
         "IPv6 address in full": {"Host": "0:0:0:0:0:0:0:1"},
         "host name": {"Host": "localhost"},
+        "denied host name": {"Host": "localhost", "PermissionType": 2},
         "CIDR range": {"Host": "10.0.0.0/8"},
         "empty host": {"Host": ""},
         "principal type twice": {"Principal": f"User:User:{user}"},

@@ -14,6 +14,11 @@ def api_versions(peer: Peer, version: int) -> None:
     peer.ask("versions", "ApiVersions", version, **known)
     peer.ask("too new", "ApiVersions", 99, **known)
     peer.ask("and then", "ApiVersions", version, **known)
+    if version >= 5:
+        cluster = peer.quietly("DescribeCluster", 0)["ClusterId"]
+        peer.ask("this node", "ApiVersions", version, ClusterId=cluster, NodeId=1, **known)
+        peer.ask("another node", "ApiVersions", version, ClusterId=cluster, NodeId=2, **known)
+        peer.ask("another cluster", "ApiVersions", version, ClusterId="x", NodeId=1, **known)
     if version >= 3:
         strange = {"ClientSoftwareName": "a b", "ClientSoftwareVersion": "1"}
         peer.ask("invalid name of a client", "ApiVersions", version, **strange)
@@ -173,3 +178,18 @@ def client_quotas(peer: Peer, version: int) -> None:
     describe("unknown way to match", match=7)
     alter("remove the last", entity("client-id", client), "consumer_byte_rate", 0.0, Remove=True)
     describe("none again")
+    user = entity("user", peer.named("CN=a,O=b"))
+    for key in ["request_percentage", "controller_mutation_rate"]:
+        alter(f"remove {key}", user, key, 0.0, Remove=True)
+    alter(
+        "remove of an address",
+        entity("ip", "10.0.0.1"),
+        "connection_creation_rate",
+        0.0,
+        Remove=True,
+    )
+    alter("set request_percentage", user, "request_percentage", 50.0)
+    alter("of the default user", entity("user", None), "consumer_byte_rate", 1e12)
+    alter("of a user's client", user + entity("client-id", client), "producer_byte_rate", 1e6)
+    describe("strictly")
+    describe("with its user", strict=False)

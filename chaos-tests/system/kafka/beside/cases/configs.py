@@ -55,6 +55,9 @@ def describe_broker_options(peer: Peer, version: int) -> None:
     names = ["auto.create.topics.enable", "default.replication.factor", "num.partitions"]
     names += ["log.retention.ms", "message.max.bytes", "min.insync.replicas"]
     ask("some", "1", names)
+    derived = ["broker.id", "offsets.retention.minutes", "transaction.max.timeout.ms"]
+    derived += ["delete.topic.enable", "log.retention.hours", "offset.metadata.max.bytes"]
+    ask("derived", "1", derived)
     ask("of all brokers", "", names)
     ask("unknown broker", "99", names)
     ask("no number", "one", names)
@@ -89,6 +92,13 @@ def change_options(peer: Peer, version: int) -> None:
     ask("delete", "retention.ms", DELETE, None)
     ask("delete again", "retention.ms", DELETE, None)
     look(peer, topic, "and after that")
+    ask("the largest messages", "max.message.bytes", SET, "2147483647", validate=True)
+    ask("tiny segments", "segment.bytes", SET, "100", validate=True)
+    ask("a negative size", "retention.bytes", SET, "-5", validate=True)
+    ask("a deprecated option", "message.timestamp.difference.max.ms", SET, "9", validate=True)
+    ask("spaces", "retention.ms", SET, " 5 ", validate=True)
+    ask("threads", "num.io.threads", SET, "9", name="1", kind=BROKER)
+    ask("root logger", "root", SET, "INFO", name="1", kind=BROKER_LOGGER, validate=True)
     ask("invalid value", "retention.ms", SET, "soon")
     ask("no value", "retention.ms", SET, None)
     ask("unknown option", "no.such.option", SET, "1")
@@ -120,7 +130,6 @@ def set_and_delete_kafka_defaults(peer: Peer, version: int) -> None:
     described = peer.quietly("DescribeConfigs", HIGHEST, **describe)["Results"][0]["Configs"]
     own = ("deletion.protection", "durability", "key.expiry.enable", "key.index")
     defaults = {one["Name"]: one["Value"] for one in described if one["Name"] not in own}
-    defaults["max.message.bytes"] = "1048588"
 
     def change(step: str, operation: int) -> None:
         configs = [

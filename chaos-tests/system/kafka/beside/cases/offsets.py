@@ -36,7 +36,9 @@ def commit_offsets(peer: Peer, version: int) -> None:
     ask("beyond the end", place(100))
     ask("back", place(0, CommittedMetadata=None))
     ask("negative", place(-1))
-    ask("more negative", place(-5))
+    committed(group, "after a negative offset", t=[0])
+    ask("more negative", place(-2, CommittedMetadata="earliest"))
+    committed(group, "all after a negative offset")
     ask("unknown partition", place(1, partition=7), place(1))
     ask("unknown topic", place(1), name=peer.named("none"))
     ask("long metadata", place(1, CommittedMetadata="x" * 4_097), place(2, partition=1))
@@ -47,7 +49,15 @@ def commit_offsets(peer: Peer, version: int) -> None:
     ask("of a stranger", place(1), GenerationIdOrMemberEpoch=3, **stranger)
     ask("of a stranger without a generation", place(1), **stranger)
     ask("of a generation without a member", place(1), GenerationIdOrMemberEpoch=3)
-    peer.ask("no name of the group", "OffsetCommit", version, GroupId="", Topics=[])
+    peer.ask(
+        "no name of the group",
+        "OffsetCommit",
+        version,
+        GroupId="",
+        Topics=[{"Name": topic, "Partitions": [place(2)]}],
+    )
+    unnamed = {"GroupId": "", "Topics": [{"Name": topic, "PartitionIndexes": [0]}]}
+    peer.ask("of the unnamed group", "OffsetFetch", HIGHEST, Groups=[unnamed])
     first = group.enter("first")
     group.assign("at first", first)
     known: Message = {

@@ -99,6 +99,29 @@ def produce_refused(peer: Peer, version: int) -> None:
 
 
 @case("Produce", lowest=3)
+def produce_as_old_clients_do(peer: Peer, version: int) -> None:
+    topic = peer.topic()
+
+    def send(step: str, request: Message | None = None, **fields: Any) -> None:
+        batch = Batch([b"a" * 100, b"b" * 100], **fields).encode()
+        peer.ask(step, "Produce", version, **write(topic, batch, **request or {}))
+
+    send("no maximum timestamp", max_timestamp=-1)
+    send("a rounded maximum timestamp", max_timestamp=2_001)
+    send("compressed, with an early maximum timestamp", max_timestamp=1, attributes=1)
+    send("append time", attributes=8)
+    send("no timeout", {"Acks": 1, "TimeoutMs": 0})
+    send("an unused transactional id", {"TransactionalId": peer.named("unused")})
+    log(peer, "log", topic)
+    # Kafka stores these as they are, or compresses them differently.
+    send("unnumbered records", offset_step=0)
+    send("a delete horizon", attributes=0x40)
+    send("unknown attributes", attributes=0x100)
+    send("producer id -2", producer=(-2, 0, 0))
+    send("compressed unnumbered records", offset_step=0, attributes=1)
+
+
+@case("Produce", lowest=3)
 def produce_by_time(peer: Peer, version: int) -> None:
     now = int(time.time() * 1_000)
     topic = peer.topic("t", message_timestamp_type="CreateTime")

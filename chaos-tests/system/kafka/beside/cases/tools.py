@@ -1,5 +1,6 @@
 """Cases of the APIs and versions that only admin tools use."""
 
+from ..access import add_partitions
 from ..batches import Batch
 from ..peer import CASES, HIGHEST, Case, Peer, case
 from ..protocol import Message
@@ -76,8 +77,14 @@ def open_transaction(peer: Peer, topic: str) -> Message:
     new = peer.quietly("InitProducerId", HIGHEST, TransactionalId=name, TransactionTimeoutMs=60_000)
     sequence = new["ProducerId"], new["ProducerEpoch"], 0
     batch = Batch([b"one", b"two"], producer=sequence, attributes=TRANSACTIONAL)
+    producer = {key: new[key] for key in ("ProducerId", "ProducerEpoch")}
+    # Before Produce 12, a write does not add its partition.
+    added = add_partitions(
+        {"TransactionalId": name, **producer}, [{"Name": topic, "Partitions": [0]}]
+    )
+    peer.quietly("AddPartitionsToTxn", 3, **added)
     peer.quietly("Produce", HIGHEST, **write(topic, batch.encode(), TransactionalId=name))
-    return {key: new[key] for key in ("ProducerId", "ProducerEpoch")}
+    return producer
 
 
 @case("DescribeProducers")

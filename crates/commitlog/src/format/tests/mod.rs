@@ -105,10 +105,35 @@ fn a_batch_of_no_epoch_is_valid() {
     batch.stamp(3, LeaderEpoch(7));
     let header = check_batch(batch.as_bytes()).expect("still valid");
     assert_eq!((header.base_offset, header.leader_epoch), (3, LeaderEpoch(7)));
-    of_kafka[15] = 0xfe;
-    let refused = ValidBatch::new(BytesMut::from(&of_kafka[..]), LIMIT).expect_err("no epoch");
-    assert_eq!(refused, FormatError::Field { field: "leader epoch", value: -2 });
     assert!(ValidBatch::new(BytesMut::from(&[0xff; 16][..]), LIMIT).is_err());
+}
+
+#[test]
+fn fields_that_kafka_overwrites_or_ignores_are_corrected() {
+    let expected = ValidBatch::new(&golden()[..], LIMIT).expect("valid");
+    for (what, range, byte) in [
+        ("no maximum timestamp", 35..43, 0xff),
+        ("a wrong maximum timestamp", 41..43, 0x7f),
+        ("append time", 22..23, 8),
+        ("a delete horizon", 22..23, 64),
+        ("unknown attributes", 21..23, 128),
+        ("producer id -2", 50..51, 0xfe),
+        ("the first offset delta", 64..65, 2),
+        ("the second offset delta", 83..84, 0),
+    ] {
+        let mut batch = golden();
+        batch[range].fill(byte);
+        let damaged = ValidBatch::new(&batch[..], LIMIT);
+        assert!(matches!(damaged, Err(FormatError::Crc { .. })), "{what}");
+        assert_eq!(ValidBatch::new(seal(batch), LIMIT).as_ref(), Ok(&expected), "{what}");
+    }
+}
+
+#[test]
+fn a_mirror_corrects_the_maximum_timestamp() {
+    let mut batch = golden();
+    batch[35..43].fill(0xff);
+    assert_eq!(ValidBatch::mirrored(&seal(batch)).expect("valid").as_bytes(), golden());
 }
 
 /// For every rule of a valid batch, a batch that breaks only this rule.
@@ -121,22 +146,17 @@ fn refusals_are_named() {
     };
     use FormatError as E;
     for (bits, what) in [
-        (8, E::Reserved(Reserved::LogAppendTime)),
-        (64, E::Reserved(Reserved::DeleteHorizon)),
         (5, E::Field { field: "compression", value: 5 }),
-        (128, E::Field { field: "attributes", value: 128 }),
         (16, E::Field { field: "producer id", value: -1 }),
         (32, E::Field { field: "producer id", value: -1 }),
     ] {
         assert_eq!(refuse(&|b| b[22] = bits), what);
     }
-    assert_eq!(refuse(&|b| b[21] = 0x80), E::Field { field: "attributes", value: 0x8000 });
     let control = |b: &mut Vec<u8>| {
         b[22] = 32;
         b[43..57].fill(0); // producer 0, epoch 0, sequence 0
     };
-    assert_eq!(refuse(&control), E::Reserved(Reserved::Control));
-    assert_eq!(refuse(&|b| b[50] = 0xfe), E::Field { field: "producer id", value: -2 });
+    assert_eq!(refuse(&control), E::Control);
     assert_eq!(refuse(&|b| b[43..51].fill(0)), E::Field { field: "producer epoch", value: -1 });
     assert_eq!(refuse(&|b| b[43..53].fill(0)), E::Field { field: "base sequence", value: -1 });
     let placeholder = |b: &mut Vec<u8>| {
@@ -151,9 +171,6 @@ fn refusals_are_named() {
     assert_eq!(refuse(&|b| b[0] = 0x80), E::Field { field: "base offset", value: i64::MIN });
     let overflow = |b: &mut Vec<u8>| b[27..35].copy_from_slice(&i64::MAX.to_be_bytes());
     assert!(matches!(refuse(&overflow), E::Field { field: "timestamp", .. }));
-    assert!(matches!(refuse(&|b| b[42] += 1), E::MaxTimestamp { .. }));
-    assert_eq!(refuse(&|b| b[64] = 2), E::OffsetDelta { index: 0, delta: 1 });
-    assert_eq!(refuse(&|b| b[83] = 0), E::OffsetDelta { index: 1, delta: 0 });
     assert!(matches!(refuse(&|b| b[61] = 0x24), E::RecordLength { index: 0 }));
     assert!(matches!(refuse(&|b| b[61] = 0x01), E::Field { field: "record length", .. }));
     assert!(matches!(refuse(&|b| b.push(0)), E::Trailing { extra: 1 }));

@@ -40,7 +40,7 @@ fn kafkas_marker_to_the_byte() {
     assert_eq!(decode_marker(&batch), Ok(marker));
     let valid = ValidBatch::marker(batch.clone()).expect("a marker");
     assert_eq!(valid.as_bytes(), &batch);
-    assert!(matches!(ValidBatch::new(batch, LIMIT), Err(FormatError::Reserved(Reserved::Control))));
+    assert!(matches!(ValidBatch::new(batch, LIMIT), Err(FormatError::Control)));
     let abort = EndTxnMarker { kind: TxnOutcome::Abort, coordinator_epoch: 0 };
     assert_eq!(decode_marker(&encode_marker(&abort, 0, 0, 0).freeze()), Ok(abort));
 }

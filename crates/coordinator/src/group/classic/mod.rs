@@ -32,8 +32,8 @@ mod tests;
 
 pub use error::ClassicError;
 pub use requests::{
-    Answer, Described, DescribedMember, Join, Joined, JoinedMember, Leave, Member, Protocol,
-    Snapshot, State, Sync, Synced,
+    Answer, Described, DescribedMember, Join, Joined, JoinedMember, Leave, MAX_SESSION_MS, Member,
+    Protocol, Snapshot, State, Sync, Synced,
 };
 
 use crate::group::consumer::{GroupId, Millis};

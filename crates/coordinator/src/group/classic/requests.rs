@@ -8,7 +8,7 @@ use ottla_proto::internal::v1::ClassicMemberValue;
 pub(super) const MAX_JOIN_BYTES: usize = 2 * 1024 * 1024;
 
 /// Longest session, as in Kafka.
-const MAX_SESSION_MS: u32 = 30 * 60 * 1_000;
+pub const MAX_SESSION_MS: u32 = 30 * 60 * 1_000;
 
 /// A way to assign partitions, and what the member says about itself in it.
 pub type Protocol = ottla_proto::internal::v1::ClassicProtocol;

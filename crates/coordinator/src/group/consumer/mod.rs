@@ -60,6 +60,7 @@ pub use ottla_proto::v1::GroupState;
 pub use pending::InTransaction;
 pub use records::{
     CurrentRecord, GroupRecord, MemberRecord, OffsetRecord, PendingRecord, Record, Wanted,
+    is_position,
 };
 pub use topics::Topics;
 

@@ -5,7 +5,7 @@
 
 use super::error::GroupError;
 use super::group::Group;
-use super::records::{GroupRecord, OffsetRecord, Record};
+use super::records::{GroupRecord, OffsetRecord, Record, is_position};
 use super::topics::Topics;
 use super::{Groups, Now};
 use crate::group::consumer::ids::{GroupId, MemberId};
@@ -116,7 +116,7 @@ impl Groups {
     /// Committed offsets of all groups.
     pub fn committed(&self) -> impl Iterator<Item = (GroupId, PartitionId, Offset)> {
         self.groups.iter().flat_map(|(id, group)| {
-            group.offsets.iter().map(move |(of, record)| (id.clone(), *of, record.offset))
+            group.positions().map(move |(of, record)| (id.clone(), *of, record.offset))
         })
     }
 
@@ -186,6 +186,11 @@ impl Groups {
 }
 
 impl Group {
+    /// The committed offsets, except negative ones.
+    pub fn positions(&self) -> impl Iterator<Item = (&PartitionId, &OffsetRecord)> {
+        self.offsets.iter().filter(|(_, record)| is_position(record))
+    }
+
     fn is_long_empty(&self, now_ms: u64, retention_ms: u64) -> bool {
         let since = self.record.empty_since_ms;
         self.members.is_empty() && since.is_some_and(|at| at.saturating_add(retention_ms) <= now_ms)

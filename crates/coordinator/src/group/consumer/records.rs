@@ -102,6 +102,13 @@ pub struct CurrentRecord {
 /// record read if known, the consumer's own metadata, and the commit time in Unix milliseconds.
 pub type OffsetRecord = wire::OffsetValue;
 
+/// Returns false for a negative offset. A Kafka client commits one to reset its position, and reads it
+/// back. For all other purposes the partition then has no committed offset.
+#[must_use]
+pub fn is_position(record: &OffsetRecord) -> bool {
+    record.offset.cast_signed() >= 0
+}
+
 /// The offsets of a producer's open transaction.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PendingRecord {
@@ -154,11 +161,17 @@ impl Record {
     /// Encodes it for a cluster at `level`. Fields of later levels exist only in memory until then.
     #[must_use]
     pub fn encode_at(&self, level: FeatureLevel) -> EncodedRecord {
-        if level >= FeatureLevel::CLASSIC_GROUPS {
+        if level >= FeatureLevel::NEGATIVE_OFFSETS {
             return self.encode();
         }
         let mut older = self.clone();
         match &mut older {
+            Self::Offset(.., offset) => _ = offset.take_if(|it| !is_position(it)),
+            Self::Pending(.., Some(pending)) => pending.offsets.retain(|_, it| is_position(it)),
+            _ => {}
+        }
+        match &mut older {
+            _ if level >= FeatureLevel::CLASSIC_GROUPS => {}
             Self::Group(_, Some(group)) => group.classic_generation = 0,
             Self::Member(_, _, Some(member)) => {
                 (member.session_timeout_ms, member.user) = (None, None)
@@ -378,4 +391,22 @@ fn decode_pending(value: &[u8]) -> Result<PendingRecord, UnreadableRecord> {
         coordinator_epoch: LeaderEpoch(value.coordinator_epoch),
         offsets: value.offsets.into_iter().map(offset).collect::<Result<_, UnreadableRecord>>()?,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn older_releases_read_a_negative_offset_as_deleted() {
+        let id = PartitionId { topic: topic_id(&[1; 16]).unwrap(), index: 0 };
+        let offset = OffsetRecord { offset: (-2_i64).cast_unsigned(), ..Default::default() };
+        let record = Record::Offset("g".into(), id, Some(offset));
+        let stored = |level| {
+            let (key, value) = record.encode_at(level);
+            Record::decode(&key, value.as_deref()).unwrap()
+        };
+        assert_eq!(stored(FeatureLevel::NEGATIVE_OFFSETS), record);
+        assert_eq!(stored(FeatureLevel::KEYS), Record::Offset("g".into(), id, None));
+    }
 }

@@ -1,7 +1,7 @@
 //! Rewinds groups after a partition has lost its tail, because new records reuse the lost offsets.
 
 use super::ids::GroupId;
-use super::records::{OffsetRecord, Record};
+use super::records::{OffsetRecord, Record, is_position};
 use super::topics::Topics;
 use super::{Groups, Now};
 use ottla_metadata::image::Losses;
@@ -9,7 +9,8 @@ use ottla_proto::{LeaderEpoch, PartitionId};
 
 /// Returns the new record, unless the offset accounts for all losses.
 fn rewound(losses: &Losses, id: PartitionId, record: &OffsetRecord) -> Option<OffsetRecord> {
-    let offset = record.offset.min(losses.reused_after(id, LeaderEpoch(record.loss_epoch))?);
+    let reused = losses.reused_after(id, LeaderEpoch(record.loss_epoch))?;
+    let offset = if is_position(record) { record.offset.min(reused) } else { record.offset };
     Some(OffsetRecord {
         offset,
         leader_epoch: None,

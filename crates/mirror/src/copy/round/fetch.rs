@@ -74,7 +74,11 @@ pub(super) async fn fetch(
         min_bytes: 1,
         max_bytes: max_bytes as i32,
         isolation_level: READ_COMMITTED,
-        topics: by_topic(partitions, |name, partitions| FetchTopic { name, partitions }),
+        topics: by_topic(partitions, |name, partitions| FetchTopic {
+            name,
+            partitions,
+            ..Default::default()
+        }),
         ..Default::default()
     };
     let response = connection.fetch(&request).await?;

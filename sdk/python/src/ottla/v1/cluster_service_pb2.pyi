@@ -623,3 +623,49 @@ class HealthCondition(_message.Message):
     remedy: str
     alert: str
     def __init__(self, name: _Optional[str] = ..., is_error: bool = ..., node_id: _Optional[int] = ..., message: _Optional[str] = ..., remedy: _Optional[str] = ..., alert: _Optional[str] = ...) -> None: ...
+
+class ListClientsRequest(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class ListClientsResponse(_message.Message):
+    __slots__ = ("header", "clients")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    CLIENTS_FIELD_NUMBER: _ClassVar[int]
+    header: _types_pb2.ResponseHeader
+    clients: _containers.RepeatedCompositeFieldContainer[ConnectedClient]
+    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., clients: _Optional[_Iterable[_Union[ConnectedClient, _Mapping]]] = ...) -> None: ...
+
+class ConnectedClient(_message.Message):
+    __slots__ = ("client_id", "user", "host", "protocol", "software", "software_version", "connections", "rejections")
+    CLIENT_ID_FIELD_NUMBER: _ClassVar[int]
+    USER_FIELD_NUMBER: _ClassVar[int]
+    HOST_FIELD_NUMBER: _ClassVar[int]
+    PROTOCOL_FIELD_NUMBER: _ClassVar[int]
+    SOFTWARE_FIELD_NUMBER: _ClassVar[int]
+    SOFTWARE_VERSION_FIELD_NUMBER: _ClassVar[int]
+    CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
+    REJECTIONS_FIELD_NUMBER: _ClassVar[int]
+    client_id: str
+    user: str
+    host: str
+    protocol: str
+    software: str
+    software_version: str
+    connections: int
+    rejections: _containers.RepeatedCompositeFieldContainer[ClientRejection]
+    def __init__(self, client_id: _Optional[str] = ..., user: _Optional[str] = ..., host: _Optional[str] = ..., protocol: _Optional[str] = ..., software: _Optional[str] = ..., software_version: _Optional[str] = ..., connections: _Optional[int] = ..., rejections: _Optional[_Iterable[_Union[ClientRejection, _Mapping]]] = ...) -> None: ...
+
+class ClientRejection(_message.Message):
+    __slots__ = ("reason", "message", "remedy", "count", "last_at_ms")
+    REASON_FIELD_NUMBER: _ClassVar[int]
+    MESSAGE_FIELD_NUMBER: _ClassVar[int]
+    REMEDY_FIELD_NUMBER: _ClassVar[int]
+    COUNT_FIELD_NUMBER: _ClassVar[int]
+    LAST_AT_MS_FIELD_NUMBER: _ClassVar[int]
+    reason: str
+    message: str
+    remedy: str
+    count: int
+    last_at_ms: int
+    def __init__(self, reason: _Optional[str] = ..., message: _Optional[str] = ..., remedy: _Optional[str] = ..., count: _Optional[int] = ..., last_at_ms: _Optional[int] = ...) -> None: ...

@@ -178,16 +178,18 @@ class CommittedOffset(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., metadata: _Optional[str] = ..., committed_at_ms: _Optional[int] = ...) -> None: ...
 
 class FetchOffsetsResponse(_message.Message):
-    __slots__ = ("header", "offsets", "appeared", "unstable")
+    __slots__ = ("header", "offsets", "appeared", "unstable", "negative_offsets")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     OFFSETS_FIELD_NUMBER: _ClassVar[int]
     APPEARED_FIELD_NUMBER: _ClassVar[int]
     UNSTABLE_FIELD_NUMBER: _ClassVar[int]
+    NEGATIVE_OFFSETS_FIELD_NUMBER: _ClassVar[int]
     header: _types_pb2.ResponseHeader
     offsets: _containers.RepeatedCompositeFieldContainer[CommittedOffset]
     appeared: _containers.RepeatedCompositeFieldContainer[TopicPartitions]
     unstable: _containers.RepeatedCompositeFieldContainer[TopicPartitions]
-    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., offsets: _Optional[_Iterable[_Union[CommittedOffset, _Mapping]]] = ..., appeared: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., unstable: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ...) -> None: ...
+    negative_offsets: _containers.RepeatedCompositeFieldContainer[CommittedOffset]
+    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., offsets: _Optional[_Iterable[_Union[CommittedOffset, _Mapping]]] = ..., appeared: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., unstable: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., negative_offsets: _Optional[_Iterable[_Union[CommittedOffset, _Mapping]]] = ...) -> None: ...
 
 class ListGroupsRequest(_message.Message):
     __slots__ = ()
