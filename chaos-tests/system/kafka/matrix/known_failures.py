@@ -22,7 +22,8 @@ KNOWN_FAILURES = [
     KnownFailure(
         ("platformatic-1.35.0", "platformatic-2.15.0"),
         ("kill",),
-        r"the stream failed: \w+ failed 4 times",
+        # The error depends on whether the node leaves the metadata before the retries run out.
+        r"the stream failed: (\w+ failed \d times|Cannot find broker)|reading 'host'",
         "the stream can end when a node fails",
     ),
     KnownFailure(

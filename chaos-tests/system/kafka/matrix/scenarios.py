@@ -4,6 +4,7 @@ import itertools
 import threading
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
 
 from system.harness.process import LineProcess
 from system.harness.wait import paced, wait_until
@@ -152,17 +153,23 @@ class Traffic:
                 for number in paced(itertools.count(), 1):
                     if self.stopped.is_set():
                         break
-                    consumer.check_running()
                     # These keys are enough to reach every partition.
                     self.batches.append(records(number, 20))
                     for values in self.split(self.batches[-1]):
                         if send(producer, values) == "ok":
                             acknowledged.update(values)
+                    self.throttle(consumer)
             stored = app.server.read(app.topic)
             wait_for(consumer, stored)
         if app.client.acks_all:
             lost = acknowledged - set(stored)
             assert not lost, f"{len(lost)} acknowledged records are lost"
+
+    def throttle(self, consumer: LineProcess) -> None:
+        """Keeps the backlog small, because some consumers wait for a commit after each record."""
+        # The records of a failed send never arrive.
+        with suppress(TimeoutError):
+            wait_until("the last batch", lambda: missing(consumer, self.batches[-1]), 0, timeout=20)
 
     def split(self, batch: list[str]) -> list[list[str]]:
         """Applies the manual's workaround for the KafkaJS bug that `stale_leader` shows."""
@@ -246,5 +253,6 @@ def run(scenario: str, server: Server, clients: Sequence[Client]) -> Failures:
     apps = [Application(server, client, scenario) for client in clients]
     if scenario == "kill":
         return kill(server, apps)
-    with ThreadPoolExecutor(8) as pool:
+    # Logins are CPU-bound, and some clients allow only a second or two for one.
+    with ThreadPoolExecutor(2 if scenario == "login" else 8) as pool:
         return failures_of({app.client: pool.submit(INDEPENDENT[scenario], app) for app in apps})

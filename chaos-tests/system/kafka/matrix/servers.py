@@ -61,12 +61,16 @@ class Server:
         self.admin.create_topics([NewTopic(topic, partitions, len(NODES))])[topic].result()
         self.wait_for_partitions(topic, partitions)
 
-    def partitions(self, topic: str) -> list[Any]:
+    def _known_partitions(self, topic: str) -> list[Any]:
         found = self.admin.list_topics(timeout=TIMEOUT).topics.get(topic)
         return list(found.partitions.values()) if found else []
 
+    def partitions(self, topic: str) -> list[Any]:
+        # Any node may respond, including one that has not yet learned of a new topic.
+        return wait_until(f"the metadata of {topic}", lambda: self._known_partitions(topic))
+
     def wait_for_partitions(self, topic: str, count: int) -> None:
-        wait_until(f"the partitions of {topic}", lambda: len(self.partitions(topic)), count)
+        wait_until(f"the partitions of {topic}", lambda: len(self._known_partitions(topic)), count)
 
     def move_leader(self, topic: str) -> None:
         """Reassigns partition 0 to its followers."""
