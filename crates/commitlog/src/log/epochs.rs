@@ -50,6 +50,16 @@ impl Epochs {
         true
     }
 
+    /// Gives `epoch` to the offsets of all higher epochs. Returns whether there were any.
+    pub(crate) fn lower_to(&mut self, epoch: LeaderEpoch) -> bool {
+        let Some(&(_, start)) = self.0.iter().find(|(known, _)| *known > epoch) else {
+            return false;
+        };
+        self.truncate_from(start);
+        self.assign(epoch, start);
+        true
+    }
+
     /// Removes epochs that start at or after `end`. Returns whether anything changed.
     pub(crate) fn truncate_from(&mut self, end: Offset) -> bool {
         let before = self.0.len();

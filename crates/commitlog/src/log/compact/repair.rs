@@ -20,7 +20,7 @@ use crate::vfs::create_dir_durably;
 use bytes::Bytes;
 use ottla_proto::{MAX_BATCH_BYTES, Offset};
 use std::io::ErrorKind::NotFound;
-use std::ops::Range;
+use std::ops::{Range, RangeInclusive};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -37,7 +37,8 @@ pub struct Repair {
     split_bytes: u64,
     /// The repair also stops where the log diverges from the leader's.
     split_offset: Offset,
-    contradicts_epochs: bool,
+    /// The base offsets of the first and the last batch that overruled the log's leader epochs.
+    overruling: Option<RangeInclusive<Offset>>,
     purged_to: Offset,
     /// The offsets whose loss is accepted.
     holes: Vec<Range<Offset>>,
@@ -83,7 +84,7 @@ impl Log {
             remaining,
             split_bytes,
             split_offset,
-            contradicts_epochs: false,
+            overruling: None,
             purged_to: 0,
             holes: Vec::new(),
         })
@@ -108,17 +109,21 @@ impl Log {
         self.mark_suspect("its directory was removed")
     }
 
-    /// Derives the leader epochs from the batches again. Changes nothing if any header is damaged.
-    fn rebuild_epochs(&self) -> Result<(), LogError> {
+    /// Derives the leader epochs from the batches again. A higher epoch before a `confirmed` batch is
+    /// damage, which is repaired next. Any other damaged header changes nothing.
+    fn rebuild_epochs(&self, confirmed: &RangeInclusive<Offset>) -> Result<(), LogError> {
         let mut writer = self.writer.lock();
         let bounds = self.bounds();
         let slots = self.state.read().slots.clone();
-        let mut epochs = Epochs::default();
+        let (mut epochs, mut last_change, mut disproved) = (Epochs::default(), None, None);
         for slot in slots.iter() {
             let mut walker = slot.segment.walk(0, slot.size, HEADERS_CHUNK_BYTES);
             while let Some((header, position)) = walker.next_header()? {
                 if header.last_offset() < bounds.start {
                     continue;
+                }
+                if confirmed.contains(&header.base_offset) && epochs.lower_to(header.leader_epoch) {
+                    disproved = last_change;
                 }
                 if epochs.last() > Some(header.leader_epoch) {
                     return Err(LogError::corrupt(
@@ -127,7 +132,9 @@ impl Log {
                         "the leader epoch decreases",
                     ));
                 }
-                epochs.assign(header.leader_epoch, header.base_offset.max(bounds.start));
+                if epochs.assign(header.leader_epoch, header.base_offset.max(bounds.start)) {
+                    last_change = Some((&slot.segment.path, position));
+                }
             }
         }
         // The current epoch may have no records yet.
@@ -136,6 +143,14 @@ impl Log {
         }
         self.write_epochs(&mut writer, &epochs)?;
         self.state.write().epochs = epochs;
+        drop(writer);
+        if let Some((path, position)) = disproved {
+            self.note_corruption(&LogError::corrupt(
+                path,
+                position,
+                "the leader epoch is too high",
+            ));
+        }
         Ok(())
     }
 }
@@ -219,7 +234,10 @@ impl Repair {
             {
                 break;
             }
-            self.contradicts_epochs |= contradicts;
+            if contradicts {
+                let first = self.overruling.as_ref().map_or(header.base_offset, |it| *it.start());
+                self.overruling = Some(first..=header.base_offset);
+            }
             segment.index.lock().note(segment.base, &header, self.new.size, interval);
             self.new.size += batch.len() as u64;
             self.remaining.start = header.next_offset();
@@ -265,8 +283,8 @@ impl Repair {
         }
         log.damage.lock().remove(&base);
         log.state.write().uncleanable = false;
-        if self.contradicts_epochs {
-            log.rebuild_epochs()?;
+        if let Some(overruling) = &self.overruling {
+            log.rebuild_epochs(overruling)?;
         }
         Ok(true)
     }

@@ -361,6 +361,17 @@ fn epochs_are_rebuilt_past_a_damaged_header() {
     };
     let source = replica(&written(), OpenMode::Clean);
     let batch_bytes = source.read(0, 1, 1).expect("reads").len() as u64;
+    // With a raised epoch, the intact batches after it seem damaged.
+    for position in [15, batch_bytes + 15] {
+        let vfs = written();
+        vfs.corrupt(&log_path(dir(), 0), position, 2 ^ 4).expect("exists");
+        vfs.remove_file(&dir().join(crate::log::EPOCHS_FILE)).expect("exists");
+        let log = replica(&vfs, OpenMode::Recover);
+        assert!(scrub(&log) > 0);
+        repair(&log, &source, true).expect("repairs");
+        assert_eq!(log.recent_epochs(9), source.recent_epochs(9), "byte {position}");
+        assert_intact(&vfs, &source);
+    }
     // The base offset, the length, the magic byte and the last offset delta.
     for position in [2, 7, 8, 11, 16, 24].into_iter().flat_map(|it| [it, batch_bytes + it]) {
         let vfs = written();
