@@ -355,18 +355,6 @@ impl Admin {
         self.info(v1::GetClusterInfoRequest { local: false }).await
     }
 
-    /// Returns the clients of each node with their recent rejections, and the nodes that failed.
-    ///
-    /// # Errors
-    ///
-    /// Fails if no node returns its clients.
-    pub async fn list_clients(
-        &self,
-    ) -> Result<(Vec<v1::ListClientsResponse>, Vec<crate::HostPort>), ClientError> {
-        let call = async |to: Connection, request| to.cluster().list_clients(request).await;
-        crate::groups::partial(self.ask_every_node(v1::ListClientsRequest {}, call).await?)
-    }
-
     /// Returns the state of the cluster as known to the first node that responds. The result may be
     /// stale.
     ///

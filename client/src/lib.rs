@@ -75,6 +75,7 @@ mod bucket;
 mod builder;
 mod channel;
 mod client;
+mod clients;
 mod connect;
 mod consumer;
 mod credentials;

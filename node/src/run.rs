@@ -13,6 +13,7 @@ use crate::{catalog, first_user, http, signals, spans};
 use anyhow::{Context as _, anyhow};
 use futures::future::BoxFuture;
 use ottla_broker::auth::Authorizer;
+use ottla_broker::clients::Protocol;
 use ottla_broker::connection::{ConnectionLimits, Connections, LimitedListener, MemoryPools};
 use ottla_commitlog::LogError;
 use ottla_console::Console;
@@ -142,14 +143,21 @@ impl Node {
         let connections = Connections::new(connection_limits(&self.config), pools.clone());
         let changes = Arc::new(Changes::default());
         let metrics = Metrics::new(&self, Arc::clone(&connections), Arc::clone(&changes));
-        let limited = |(listener, policy): Port| {
+        let limited = |(mut listener, policy): Port, protocol| {
+            broker.clients().watch_handshakes(&mut listener, protocol);
             LimitedListener::new(listener, policy, Arc::clone(&connections))
         };
         let mut serving = JoinSet::new();
         for port in self.ports.grpc {
             let (broker, routes) = (Arc::clone(broker), routes.clone());
             let (window, stop) = (self.config.max_window_bytes(), servers.clone());
-            serving.spawn(ottla_grpc_api::serve(broker, limited(port), routes, window, stop));
+            serving.spawn(ottla_grpc_api::serve(
+                broker,
+                limited(port, Protocol::Grpc),
+                routes,
+                window,
+                stop,
+            ));
         }
         // These end as soon as the node starts to stop.
         let mut tasks = JoinSet::new();
@@ -192,7 +200,7 @@ impl Node {
             info!(address = %port.0.local_addr(), "node serves Kafka's clients");
             tokio::spawn(ottla_kafka_api::serve(
                 Arc::clone(broker),
-                limited(port),
+                limited(port, Protocol::Kafka),
                 clients.clone(),
             ));
         }
@@ -204,7 +212,7 @@ impl Node {
                 requires_certificate,
                 stop.clone(),
             );
-            tokio::spawn(http::serve_rest(limited(port), api, clients.clone()));
+            tokio::spawn(http::serve_rest(limited(port, Protocol::Rest), api, clients.clone()));
         }
         // Detached, so that it settles its jobs while the node hands its partitions over.
         tokio::spawn(ottla_http_api::push::run(self.egress, clients.clone()));

@@ -66,6 +66,7 @@ def start_load(cli, source):
     cli("topic", "create", "orders", "--partitions=3")
     cli("produce", "orders", stdin="order\n" * 20)
     cli("consume", "orders", "--group=billing", "--from=start", "--max=10")
+    cli("topic", "describe", "missing", status=1)
     cli("queue", "set", "shipping", "--topic=orders")
     source.cli("topic", "create", "mirrored")
     cli("mirror", "create", "source", "--source", source.kafka)

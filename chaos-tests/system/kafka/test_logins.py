@@ -6,6 +6,7 @@ from system.harness.dev import DevCluster
 from system.harness.http import HttpServer
 from system.harness.kafka import SECURITY
 from system.harness.process import LineProcess, run
+from system.harness.wait import wait_until
 
 from .programs import CLIENTS, java_tool, producer
 from .provider import AUDIENCE, Provider, token
@@ -105,3 +106,8 @@ def test_tokens_are_authorized_on_the_grpc_port(secured, tmp_path, user):
     (tmp_path / "token").write_text(token(user))
     done = secured.cli.run("user", "list", "--token-file", tmp_path / "token", status=None)
     assert (done.returncode == 0) == (user == "admin"), done
+
+
+def test_a_client_without_tls_is_listed(secured):
+    run("kcat", "-b", secured.kafka, "-L", "-m", "1", check=False)
+    wait_until("its rejection", lambda: "did not use TLS" in secured.cli("cluster", "clients"))

@@ -34,7 +34,7 @@ impl RequestContext {
     pub fn of_client(mut self, clients: &Arc<Clients>, protocol: Protocol, software: &str) -> Self {
         self.client = self.connection.as_ref().map(|it| {
             clients.identify(
-                it.session(),
+                &it.session().client,
                 protocol,
                 self.principal.name(),
                 self.client_id(),

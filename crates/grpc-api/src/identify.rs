@@ -75,7 +75,7 @@ where
                     let (id, software) = client_labels(request.headers());
                     broker
                         .clients()
-                        .identify(&session, Protocol::Grpc, "", id, software)
+                        .identify(&session.client, Protocol::Grpc, "", id, software)
                         .record_error(&error);
                     Ok(Status::from(error).into_http())
                 }

@@ -54,7 +54,7 @@ pub use keep_alive::{KeepAlive, KeepAliveStream, NO_PING_TIMEOUT, transfer_time}
 pub use log_limiter::LogLimiter;
 pub use memory_limit::memory_limit;
 pub use names::{Lookup, Names};
-pub use net::{Accept, Listener, Network, Peer, Socket, Stream};
+pub use net::{Accept, HandshakeObserver, Listener, Network, Peer, Socket, Stream};
 pub use tcp::Tcp;
 pub use usage::{Usage, thread_disk_bytes};
 pub use wall_clock::{unix_time, wall_clock_ms};

@@ -129,7 +129,13 @@ impl Connected for Stream {
 pub trait Accept: Send + Unpin + 'static {
     /// The next connection, and its peer's address.
     fn poll_accept(&mut self, context: &mut Context<'_>) -> Poll<io::Result<(Stream, SocketAddr)>>;
+
+    /// Sets the observer of failed handshakes, if this listener has handshakes.
+    fn on_failed_handshake(&mut self, _observer: HandshakeObserver) {}
 }
+
+/// Receives the peer and the cause of a failed handshake.
+pub type HandshakeObserver = std::sync::Arc<dyn Fn(SocketAddr, &str) + Send + Sync>;
 
 /// A bound address. As a stream it yields connections and never ends.
 pub struct Listener {
@@ -141,6 +147,11 @@ impl Listener {
     /// A listener on `address`, which `accept` is already bound to.
     pub fn new(address: SocketAddr, accept: impl Accept) -> Self {
         Self { address, accept: Box::new(accept) }
+    }
+
+    /// Sets the observer of failed TLS handshakes.
+    pub fn on_failed_handshake(&mut self, observer: HandshakeObserver) {
+        self.accept.on_failed_handshake(observer);
     }
 
     /// The address that it listens on.

@@ -23,7 +23,8 @@ use ottla_broker::connection::{ClientStream, Connection, LimitedListener};
 use ottla_broker::metrics::RequestKind;
 use ottla_kafka::messages::*;
 use ottla_kafka::{
-    AnyRequest, ErrorCode, Malformed, Request, RequestHeader, Wire as _, encode_response, header,
+    APIS, AnyRequest, ErrorCode, Malformed, Request, RequestHeader, Wire as _, encode_response,
+    header,
 };
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, STANDARD_MESSAGE_BYTES};
@@ -219,15 +220,18 @@ impl Client {
         const TLS_HANDSHAKE: i32 = 0x1603;
         let (context, message) = (self.handler(0).context, error.to_string());
         match error {
-            CloseReason::Malformed(Malformed::Unknown { .. }) => {
+            CloseReason::Malformed(Malformed::Unknown { api_key, version }) => {
+                let api = APIS.iter().find(|api| api.key == *api_key);
+                let message = api.map_or(message, |api| {
+                    format!("{} version {version} is not supported", api.name)
+                });
                 context.record_rejection(Reason::UNSUPPORTED_REQUEST, &message)
             }
             CloseReason::TooLarge(length) if length >> 16 == TLS_HANDSHAKE => {
                 context.record_rejection(Reason::MALFORMED_REQUEST, "the listener does not use TLS")
             }
-            CloseReason::TooLarge(_) if self.client_id.is_empty() => {
-                context.record_rejection(Reason::MALFORMED_REQUEST, &message)
-            }
+            CloseReason::TooLarge(_) if self.client_id.is_empty() => context
+                .record_rejection(Reason::MALFORMED_REQUEST, "not a Kafka request, or too large"),
             CloseReason::TooLarge(_)
             | CloseReason::ResponseTooLarge
             | CloseReason::Malformed(Malformed::TooMany(_)) => {

@@ -76,7 +76,9 @@ impl Handler {
         for QuotaOperation { key, value: Double(value), remove } in ops {
             let quota = match Quota::ALL.into_iter().find(|quota| quota.as_str() == key) {
                 Some(_) if id.is_none() => {
-                    return Err(invalid(format!("{key} applies to a user, a client id or both")));
+                    return Err(invalid(format!(
+                        "{key} needs a user, a client id or both, with names that are not reserved"
+                    )));
                 }
                 Some(quota) => quota,
                 // Operators such as Strimzi remove every quota that is not set.
@@ -102,7 +104,10 @@ impl Handler {
 fn entry_name(entity: &[QuotaEntity]) -> Option<String> {
     let name = |kind| {
         let part = entity.iter().find(|it| it.entity_type == kind)?;
-        Some(part.name.as_deref().unwrap_or(ClientQuotas::OTHERS)).filter(|it| !it.is_empty())
+        let Some(name) = part.name.as_deref() else { return Some(ClientQuotas::OTHERS) };
+        // These would name another entry.
+        (!["", ClientQuotas::OTHERS].contains(&name) && !name.contains(ClientQuotas::CLIENT))
+            .then_some(name)
     };
     match (name(USER), name(CLIENT_ID), entity.len()) {
         (None, Some(id), 1) if !id.starts_with(ClientQuotas::USER) => Some(id.to_owned()),

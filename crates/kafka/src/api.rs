@@ -37,13 +37,6 @@ impl Api {
         APIS.iter().find(|api| api.key == key && api.versions.contains(&version))
     }
 
-    /// The name of an API for messages, even if it is not supported.
-    #[must_use]
-    pub fn name_of(key: i16) -> String {
-        let api = APIS.iter().find(|api| api.key == key);
-        api.map_or_else(|| format!("API key {key}"), |api| api.name.to_owned())
-    }
-
     /// The newest version that identifies topics by name. Later ones use ids (KIP-516).
     #[must_use]
     pub fn newest_by_name(&self) -> i16 {

@@ -296,7 +296,7 @@ mod tests {
             ("Fetch", 12, RequestTimedOut, Unexpected),
             ("Fetch", 5, StorageError, Unexpected),
             ("Fetch", 6, StorageError, Retry),
-            ("Fetch", 13, StorageError, Unexpected),
+            ("Fetch", 19, StorageError, Unexpected),
             ("ShareFetch", 1, CoordinatorNotAvailable, Unexpected),
             ("EndTxn", 1, ProducerFenced, Unexpected),
             ("EndTxn", 2, ProducerFenced, Fatal),

@@ -21,7 +21,7 @@ pub enum Malformed {
     /// Elements that take much more memory than bytes.
     #[error("{0} more elements than a request of this length has room for")]
     TooMany(usize),
-    #[error("{} version {version} is not supported", crate::Api::name_of(*.api_key))]
+    #[error("API key {api_key} version {version} is not supported")]
     Unknown { api_key: i16, version: i16 },
 }
 

@@ -2,7 +2,7 @@
 
 use crate::errors::handshake_cause;
 use crate::{Plain, Protocol, Tls};
-use ottla_host::{Accept, Listener, Peer, Stream};
+use ottla_host::{Accept, HandshakeObserver, Listener, Peer, Stream};
 use std::collections::VecDeque;
 use std::io;
 use std::net::SocketAddr;
@@ -34,7 +34,7 @@ const HANDSHAKE_RECORD: u8 = 0x16;
 pub fn incoming(tls: Arc<Tls>, listener: Listener, protocol: Protocol, plain: Plain) -> Listener {
     let address = listener.local_addr();
     let (open, order) = (JoinSet::new(), VecDeque::new());
-    Listener::new(address, Incoming { tls, listener, protocol, plain, open, order })
+    Listener::new(address, Incoming { tls, listener, protocol, plain, open, order, observer: None })
 }
 
 struct Incoming {
@@ -45,6 +45,7 @@ struct Incoming {
     open: JoinSet<Option<(Stream, SocketAddr)>>,
     /// The same, from the oldest, with some that have ended.
     order: VecDeque<AbortHandle>,
+    observer: Option<HandshakeObserver>,
 }
 
 impl Incoming {
@@ -59,6 +60,7 @@ impl Incoming {
             self.tls.failed.fetch_add(1, Relaxed);
         }
         let (tls, protocol, plain) = (Arc::clone(&self.tls), self.protocol, self.plain);
+        let observer = self.observer.clone();
         self.order.push_back(self.open.spawn(async move {
             let shaking = shake_hands(&tls, stream, protocol, plain);
             let done = tokio::time::timeout(HANDSHAKE_TIMEOUT, shaking).await;
@@ -66,7 +68,11 @@ impl Incoming {
                 Ok(stream) => Some((stream?, from)),
                 Err(error) => {
                     tls.failed.fetch_add(1, Relaxed);
-                    match handshake_cause(&error).filter(|cause| tls.failures.admits(cause)) {
+                    let cause = handshake_cause(&error);
+                    if let Some(observe) = observer {
+                        observe(from, cause.as_ref().unwrap_or(&error.to_string()));
+                    }
+                    match cause.filter(|cause| tls.failures.admits(cause)) {
                         Some(cause) => tracing::warn!(%from, "TLS handshake failed: {cause}"),
                         None => tracing::debug!(%from, "TLS handshake failed: {error}"),
                     }
@@ -78,6 +84,9 @@ impl Incoming {
 }
 
 impl Accept for Incoming {
+    fn on_failed_handshake(&mut self, observer: HandshakeObserver) {
+        self.observer = Some(observer);
+    }
     fn poll_accept(&mut self, context: &mut Context<'_>) -> Poll<io::Result<(Stream, SocketAddr)>> {
         while let Poll::Ready(accepted) = self.listener.poll_accept(context) {
             let (stream, from) = accepted?;

@@ -16,8 +16,8 @@ use super::topics::{give_up_eligible, invalid_config};
 use super::{AlterConfig, Reply, tiering};
 use crate::image::{Image, Settings, Topic};
 use crate::records::{
-    ConfigChanged, ConfigError, ConfigResource, KEY_INDEX, NodeOptions, OPTION_NAMES,
-    ignored_option, node_option, node_options, topic_option,
+    ClientQuotas, ConfigChanged, ConfigError, ConfigResource, FeatureLevel, KEY_INDEX, NodeOptions,
+    OPTION_NAMES, ignored_option, node_option, node_options, topic_option,
 };
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, NodeId, TopicId};
@@ -33,6 +33,10 @@ pub(super) fn alter(draft: &mut Draft, request: &AlterConfig) -> Result<Reply, A
     }
     let before = draft.image().settings_of(resource);
     let after = altered(&before, request).map_err(invalid_config)?;
+    // An older node would show these options, but not apply them.
+    if needs_level_7(&after.nodes) && !needs_level_7(&before.nodes) {
+        draft.image().require_level(FeatureLevel::KAFKA_PARITY)?;
+    }
     if before.topics != after.topics {
         check_topics(draft.image(), &after)?;
     }
@@ -40,6 +44,11 @@ pub(super) fn alter(draft: &mut Draft, request: &AlterConfig) -> Result<Reply, A
         write_down(draft, resource, after.clone());
     }
     Ok(Reply::ConfigAltered { options: after.set_options() })
+}
+
+fn needs_level_7(options: &NodeOptions) -> bool {
+    options.auto_create_topics.is_some()
+        || options.client_quotas.as_ref().is_some_and(ClientQuotas::has_user_patterns)
 }
 
 /// Deletes the options of a node that leaves: another node may get its id.

@@ -18,6 +18,14 @@ use std::time::Duration;
 /// shorter than the timeout of a health check.
 pub(super) const QUORUM_TIMEOUT: Duration = Duration::from_millis(800);
 
+impl Operation for v1::ListClientsRequest {
+    type Response = v1::ListClientsResponse;
+
+    async fn execute(self, Call { broker, .. }: Call<'_>) -> Result<Self::Response, ApiError> {
+        Ok(v1::ListClientsResponse { header: broker.header(), clients: broker.clients.list() })
+    }
+}
+
 impl Operation for v1::GetClusterInfoRequest {
     type Response = v1::GetClusterInfoResponse;
 

@@ -155,6 +155,12 @@ impl Operation for FindTopic {
             },
         };
         call.context.authorize(&Permission::topic(Describe, name))?;
+        if found.is_none() && !is_internal_topic(name) {
+            super::check_topic_name(name)?;
+            if !self.create {
+                call.context.record_error(&unknown_topic(name));
+            }
+        }
         if found.is_some() || !self.create || is_internal_topic(name) {
             return Ok(found.map(|topic| (catalog.clone(), Arc::clone(topic))));
         }

@@ -3,7 +3,7 @@
 use super::certificate::default_name;
 use super::principal::Proof;
 use super::{AuthMethod, Authorizer, ListenerPolicy, NodeAuth, Principal};
-use crate::clients::Client;
+use crate::clients::ClientSlot;
 use ottla_access::{ANONYMOUS, check_user_name};
 use ottla_host::Peer;
 use ottla_tls::{Subject, Tls, is_valid_for};
@@ -31,8 +31,7 @@ pub struct Session {
     /// Held while a header is verified, so that concurrent requests share the result.
     pub(super) login: tokio::sync::Mutex<()>,
     is_authenticated: AtomicBool,
-    /// Who sent the latest request.
-    pub(crate) client: Mutex<Option<Arc<Client>>>,
+    pub client: ClientSlot,
 }
 
 impl Session {
@@ -49,7 +48,7 @@ impl Session {
             header: Mutex::default(),
             login: tokio::sync::Mutex::default(),
             is_authenticated: AtomicBool::new(false),
-            client: Mutex::default(),
+            client: ClientSlot::new(host),
         }
     }
 

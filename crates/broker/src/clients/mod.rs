@@ -5,8 +5,7 @@ mod rejections;
 
 pub use reason::Reason;
 
-use crate::auth::Session;
-use crate::operation::{Call, Operation};
+use ottla_host::Listener;
 use ottla_proto::v1::{self, ErrorReason};
 use ottla_proto::{ApiError, MAX_CLIENT_ID_BYTES};
 use parking_lot::Mutex;
@@ -51,6 +50,19 @@ pub struct Client {
     registry: Arc<Clients>,
 }
 
+/// Holds the client that sent a connection's latest request.
+#[derive(Debug)]
+pub struct ClientSlot {
+    host: IpAddr,
+    latest: Mutex<Option<Arc<Client>>>,
+}
+
+impl ClientSlot {
+    pub(crate) fn new(host: IpAddr) -> Self {
+        Self { host: host.to_canonical(), latest: Mutex::default() }
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct Clients {
     connected: Mutex<Vec<Weak<Client>>>,
@@ -61,7 +73,7 @@ impl Clients {
     /// Returns the client of a request. `software` starts with `name/version`, like a user agent.
     pub fn identify(
         self: &Arc<Self>,
-        session: &Session,
+        slot: &ClientSlot,
         protocol: Protocol,
         user: &str,
         client_id: &str,
@@ -69,7 +81,7 @@ impl Clients {
     ) -> Arc<Client> {
         let software = truncate(software.split(' ').next().unwrap_or_default(), MAX_SOFTWARE_BYTES);
         let names = [truncate(client_id, MAX_CLIENT_ID_BYTES), user, software];
-        let mut latest = session.client.lock();
+        let mut latest = slot.latest.lock();
         if let Some(client) = &*latest
             && let Identity { client_id, user, software, .. } = &client.identity
             && [client_id, user, software] == names
@@ -77,7 +89,7 @@ impl Clients {
             return Arc::clone(client);
         }
         let [client_id, user, software] = names.map(str::to_owned);
-        let identity = Identity { client_id, user, host: session.host(), protocol, software };
+        let identity = Identity { client_id, user, host: slot.host, protocol, software };
         let client = Arc::new(Client { identity, registry: Arc::clone(self) });
         let mut connected = self.connected.lock();
         if connected.len() == connected.capacity() {
@@ -90,12 +102,24 @@ impl Clients {
         Arc::clone(latest.insert(client))
     }
 
+    /// Lists the peers whose TLS handshakes fail on a port.
+    pub fn watch_handshakes(self: &Arc<Self>, listener: &mut Listener, protocol: Protocol) {
+        let registry = Arc::clone(self);
+        listener.on_failed_handshake(Arc::new(move |from, cause| {
+            let [client_id, user, software] = <[String; 3]>::default();
+            let host = from.ip().to_canonical();
+            let identity = Identity { client_id, user, host, protocol, software };
+            Client { identity, registry: Arc::clone(&registry) }
+                .record_rejection(Reason::TLS_FAILED, cause);
+        }));
+    }
+
     /// The number of rejections for each reason, since the node started.
     pub fn totals(&self) -> BTreeMap<&'static str, u64> {
         self.rejections.lock().totals.clone()
     }
 
-    fn list(&self) -> Vec<v1::ConnectedClient> {
+    pub(crate) fn list(&self) -> Vec<v1::ConnectedClient> {
         let mut all: BTreeMap<Identity, v1::ConnectedClient> = BTreeMap::new();
         let connected = self.connected.lock().clone();
         for client in connected.iter().filter_map(Weak::upgrade) {
@@ -152,12 +176,4 @@ impl Client {
 
 fn truncate(text: &str, bytes: usize) -> &str {
     &text[..text.floor_char_boundary(bytes)]
-}
-
-impl Operation for v1::ListClientsRequest {
-    type Response = v1::ListClientsResponse;
-
-    async fn execute(self, Call { broker, .. }: Call<'_>) -> Result<Self::Response, ApiError> {
-        Ok(v1::ListClientsResponse { header: broker.header(), clients: broker.clients.list() })
-    }
 }

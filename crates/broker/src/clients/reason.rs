@@ -26,6 +26,13 @@ impl Reason {
         "Create the topic, or run `ottla cluster config --set auto_create_topics=true`.",
     );
 
+    /// The listener logs the cause.
+    pub(super) const TLS_FAILED: Self = Self {
+        name: "TLS_FAILED",
+        remedy: "Enable TLS in the client, and check its CA and certificate.",
+        is_logged: false,
+    };
+
     const fn new(name: &'static str, remedy: &'static str) -> Self {
         Self { name, remedy, is_logged: true }
     }
@@ -33,7 +40,7 @@ impl Reason {
     /// `None` for errors that clients recover from, such as a change of leader.
     pub(super) fn of(error: R) -> Option<Self> {
         let remedy = match error {
-            R::AccessDenied => "Grant the permission with `ottla acl add`.",
+            R::AccessDenied => "Log in, or grant the permission with `ottla acl add`.",
             R::AuthenticationFailed => {
                 "Check the client's credentials, security protocol and SASL mechanism."
             }

@@ -43,8 +43,11 @@ impl Rejections {
         *self.totals.entry(reason.name).or_default() += 1;
         if self.by_client.len() == MAX_CLIENTS
             && !self.by_client.contains_key(client)
-            && let Some((oldest, _)) =
-                self.by_client.iter().min_by_key(|(_, all)| all.last().map(|it| it.last_ms))
+            && let Some((oldest, _)) = self.by_client.iter().min_by_key(|(it, all)| {
+                // Strangers must not displace users.
+                let has_logged_in = !["", ottla_access::ANONYMOUS].contains(&&*it.user);
+                (has_logged_in, all.last().map(|it| it.last_ms))
+            })
         {
             self.by_client.remove(&oldest.clone());
         }

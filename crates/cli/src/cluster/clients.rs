@@ -24,6 +24,9 @@ pub(crate) struct Clients {
     connection: Connection,
 }
 
+/// One long name would widen every row.
+const MAX_CELL_CHARS: usize = 60;
+
 /// Client id, user, host, protocol, software and version.
 type Identity = [String; 6];
 
@@ -103,6 +106,10 @@ fn text(clients: &BTreeMap<Identity, Activity>) -> String {
                 printable(message)
             ));
         }
+        let names = names.map(|it| match it.char_indices().nth(MAX_CELL_CHARS) {
+            Some((end, _)) => format!("{}…", &it[..end]),
+            None => it,
+        });
         let rejected: u64 = rejections.iter().map(|it| it.count).sum();
         rows.push(
             [&names[..], &[output::list(nodes), connections.to_string(), rejected.to_string()]]

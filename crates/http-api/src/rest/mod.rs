@@ -121,7 +121,7 @@ impl Api {
                 .await
                 .inspect_err(|error| {
                     clients
-                        .identify(session, Protocol::Rest, "", client_id, software)
+                        .identify(&session.client, Protocol::Rest, "", client_id, software)
                         .record_error(error)
                 })?,
         };

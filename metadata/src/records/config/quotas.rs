@@ -89,6 +89,13 @@ impl ClientQuotas {
         }
     }
 
+    /// Whether there is a quota for the default user, or for a user's client id.
+    pub(crate) fn has_user_patterns(&self) -> bool {
+        self.0.keys().any(|id| {
+            id == Self::OTHER_USERS || (id.starts_with(Self::USER) && id.contains(Self::CLIENT))
+        })
+    }
+
     /// The entries that can apply to a user, the most specific first.
     fn user_entries<'a>(user: &'a str, id: Option<&'a str>) -> impl Iterator<Item = Cow<'a, str>> {
         [user, Self::OTHER_USERS].into_iter().flat_map(move |user| {

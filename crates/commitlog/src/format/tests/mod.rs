@@ -365,8 +365,9 @@ proptest! {
             batch[at] = byte;
         }
         let batch = seal(batch).freeze();
-        let decoded: Result<Vec<Record>, FormatError> = decode_records(&batch).collect();
+        decode_records(&batch).for_each(drop);
         if let Ok(valid) = ValidBatch::new(batch, LIMIT) {
+            let decoded: Result<Vec<_>, _> = decode_records(&valid.as_bytes().to_vec().into()).collect();
             let decoded = decoded.expect("a valid batch decodes");
             prop_assert_eq!(decoded.len(), valid.header().record_count as usize);
         }

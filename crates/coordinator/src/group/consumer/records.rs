@@ -161,7 +161,7 @@ impl Record {
     /// Encodes it for a cluster at `level`. Fields of later levels exist only in memory until then.
     #[must_use]
     pub fn encode_at(&self, level: FeatureLevel) -> EncodedRecord {
-        if level >= FeatureLevel::NEGATIVE_OFFSETS {
+        if level >= FeatureLevel::KAFKA_PARITY {
             return self.encode();
         }
         let mut older = self.clone();
@@ -406,7 +406,7 @@ mod tests {
             let (key, value) = record.encode_at(level);
             Record::decode(&key, value.as_deref()).unwrap()
         };
-        assert_eq!(stored(FeatureLevel::NEGATIVE_OFFSETS), record);
+        assert_eq!(stored(FeatureLevel::KAFKA_PARITY), record);
         assert_eq!(stored(FeatureLevel::KEYS), Record::Offset("g".into(), id, None));
     }
 }
