@@ -49,6 +49,6 @@ pub(crate) fn produce(
     let record = NewRecord { value: Some("v".into()), ..NewRecord::default() };
     let batch = encode_batch(&[record], &BatchOptions { producer, ..BatchOptions::default() })?;
     let partitions = vec![ProducePartition { index, records: Some(batch.freeze()) }];
-    let topics = vec![ProduceTopic { name: topic.to_owned(), partitions }];
+    let topics = vec![ProduceTopic { name: topic.to_owned(), partitions, ..Default::default() }];
     Ok(ProduceRequest { acks: -1, timeout_ms: 30_000, topics, ..Default::default() })
 }

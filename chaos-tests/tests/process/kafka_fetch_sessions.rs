@@ -54,7 +54,11 @@ impl Session {
             max_wait_ms,
             min_bytes: 1,
             max_bytes: self.max_bytes,
-            topics: vec![FetchTopic { name: TOPIC.to_owned(), partitions: partitions.collect() }],
+            topics: vec![FetchTopic {
+                name: TOPIC.to_owned(),
+                partitions: partitions.collect(),
+                ..Default::default()
+            }],
             ..Default::default()
         };
         let response = self.connection.ask(12, &request).await?;
@@ -144,7 +148,7 @@ async fn deleting_the_topic_ends_the_wait() -> anyhow::Result<()> {
 async fn large_session(connection: &mut Connection) -> anyhow::Result<i32> {
     let partition = |index| FetchPartition { index, max_bytes: 1 << 20, ..Default::default() };
     let partitions = (PARTITIONS - 1..).take(30_000).map(partition).collect();
-    let topics = vec![FetchTopic { name: TOPIC.to_owned(), partitions }];
+    let topics = vec![FetchTopic { name: TOPIC.to_owned(), partitions, ..Default::default() }];
     let request = FetchRequest { session_epoch: 0, topics, ..Default::default() };
     let response = connection.ask(12, &request).await?;
     assert_eq!(with_records(&response.topics[0].partitions), [PARTITIONS - 1]);

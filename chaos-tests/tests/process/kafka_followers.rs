@@ -17,7 +17,7 @@ fn request(rack: &str, fetch_offset: i64, max_wait_ms: i32) -> FetchRequest {
         max_wait_ms,
         min_bytes: 1,
         isolation_level: 1,
-        topics: vec![FetchTopic { name: TOPIC.to_owned(), partitions }],
+        topics: vec![FetchTopic { name: TOPIC.to_owned(), partitions, ..Default::default() }],
         rack_id: rack.to_owned(),
         ..Default::default()
     }

@@ -49,7 +49,11 @@ async fn commit(nodes: Nodes<'_>, member: &JoinGroupResponse) -> anyhow::Result<
         group_id: GROUP.to_owned(),
         generation_id_or_member_epoch: member.generation_id,
         member_id: member.member_id.clone(),
-        topics: vec![OffsetCommitTopic { name: TOPIC.to_owned(), partitions }],
+        topics: vec![OffsetCommitTopic {
+            name: TOPIC.to_owned(),
+            partitions,
+            ..Default::default()
+        }],
         ..Default::default()
     };
     let code = |response: &OffsetCommitResponse| response.topics[0].partitions[0].error_code;

@@ -92,7 +92,11 @@ async fn commit(
         group_id: GROUP.to_owned(),
         generation_id_or_member_epoch: epoch,
         member_id: member.to_owned(),
-        topics: vec![OffsetCommitTopic { name: TOPIC.to_owned(), partitions }],
+        topics: vec![OffsetCommitTopic {
+            name: TOPIC.to_owned(),
+            partitions,
+            ..Default::default()
+        }],
         ..Default::default()
     };
     let code = |response: &OffsetCommitResponse| response.topics[0].partitions[0].error_code;

@@ -62,7 +62,8 @@ fn write(topic: &str, sequence: i32, damaged: bool) -> anyhow::Result<ProduceReq
         *batch.last_mut().expect("a byte") ^= 1;
     }
     let partition = ProducePartition { index: 0, records: Some(batch.freeze()) };
-    let topic = ProduceTopic { name: topic.to_owned(), partitions: vec![partition] };
+    let topic =
+        ProduceTopic { name: topic.to_owned(), partitions: vec![partition], ..Default::default() };
     Ok(ProduceRequest { acks: -1, timeout_ms: 30_000, topics: vec![topic], ..Default::default() })
 }
 
@@ -141,7 +142,8 @@ async fn a_read_waits_for_what_it_asks_for() -> anyhow::Result<()> {
     let fetch = |fetch_offset, max_wait_ms, min_bytes| {
         let partition =
             FetchPartition { fetch_offset, max_bytes: 1 << 20, ..FetchPartition::default() };
-        let topic = FetchTopic { name: "t".to_owned(), partitions: vec![partition] };
+        let topic =
+            FetchTopic { name: "t".to_owned(), partitions: vec![partition], ..Default::default() };
         FetchRequest { max_wait_ms, min_bytes, topics: vec![topic], ..FetchRequest::default() }
     };
     // Answered once the partition has a leader.
@@ -178,13 +180,14 @@ async fn batches_are_compressed_as_their_topic_says() -> anyhow::Result<()> {
         let options = BatchOptions { compression, ..BatchOptions::default() };
         let batch = encode_batch(std::slice::from_ref(&record), &options)?.freeze();
         let partitions = vec![ProducePartition { index: 0, records: Some(batch) }];
-        let topics = vec![ProduceTopic { name: "t".to_owned(), partitions }];
+        let topics = vec![ProduceTopic { name: "t".to_owned(), partitions, ..Default::default() }];
         let write = ProduceRequest { acks: -1, timeout_ms: 30_000, topics, ..Default::default() };
         let written = client.ask(11, &write).await?;
         assert_eq!(written.topics[0].partitions[0].error_code, ErrorCode::None);
     }
     let partition = FetchPartition { max_bytes: 1 << 20, ..FetchPartition::default() };
-    let topic = FetchTopic { name: "t".to_owned(), partitions: vec![partition] };
+    let topic =
+        FetchTopic { name: "t".to_owned(), partitions: vec![partition], ..Default::default() };
     let fetch = FetchRequest { max_bytes: 1 << 20, topics: vec![topic], ..Default::default() };
     let mut found = client.ask(12, &fetch).await?;
     let batches = found.topics.remove(0).partitions.remove(0).records;
@@ -209,6 +212,7 @@ async fn a_full_answer_tells_of_every_partition() -> anyhow::Result<()> {
     let topic = |name: &str| FetchTopic {
         name: name.to_owned(),
         partitions: vec![FetchPartition { max_bytes: 1 << 20, ..FetchPartition::default() }],
+        ..Default::default()
     };
     let topics = vec![topic("a"), topic("b")];
     let fetch = FetchRequest { max_bytes: 1, min_bytes: 1, topics, ..FetchRequest::default() };
@@ -228,7 +232,7 @@ async fn a_fetch_that_its_limit_cuts_short_reads_once() -> anyhow::Result<()> {
         client.ask(11, &write("t", 0, false)?).await?;
     }
     let partitions = vec![FetchPartition { max_bytes: 1, ..FetchPartition::default() }];
-    let topics = vec![FetchTopic { name: "t".to_owned(), partitions }];
+    let topics = vec![FetchTopic { name: "t".to_owned(), partitions, ..Default::default() }];
     let (min_bytes, max_bytes, max_wait_ms) = (1 << 20, 1 << 20, 5_000);
     let fetch = FetchRequest { min_bytes, max_bytes, max_wait_ms, topics, ..Default::default() };
     assert!(!client.ask(12, &fetch).await?.topics[0].partitions[0].records.is_empty());
@@ -254,7 +258,8 @@ async fn quotas_throttle_and_never_fail_a_request() -> anyhow::Result<()> {
     assert!(written.throttle_time_ms > 60_000, "{written:?}");
 
     let partition = FetchPartition { max_bytes: 1 << 20, ..FetchPartition::default() };
-    let topic = FetchTopic { name: "t".to_owned(), partitions: vec![partition] };
+    let topic =
+        FetchTopic { name: "t".to_owned(), partitions: vec![partition], ..Default::default() };
     let fetch = FetchRequest { max_bytes: 1 << 20, topics: vec![topic], ..Default::default() };
     assert!(!client.ask(12, &fetch).await?.topics[0].partitions[0].records.is_empty());
     let throttled = client.ask(12, &fetch).await?;

@@ -108,7 +108,7 @@ async fn logs_epochs_and_offsets_are_told() -> anyhow::Result<()> {
     let record = NewRecord { value: Some("v".into()), ..NewRecord::default() };
     let batch = encode_batch(&[record], &BatchOptions::default())?;
     let partitions = vec![ProducePartition { index: 0, records: Some(batch.freeze()) }];
-    let topics = vec![ProduceTopic { name: TOPIC.to_owned(), partitions }];
+    let topics = vec![ProduceTopic { name: TOPIC.to_owned(), partitions, ..Default::default() }];
     let write = ProduceRequest { acks: -1, timeout_ms: 30_000, topics, ..Default::default() };
     let written = nodes[1].ask(11, &write).await?;
     assert_eq!(written.topics[0].partitions[0].error_code, ErrorCode::None);
@@ -324,7 +324,11 @@ async fn commit(nodes: &mut [Connection]) -> anyhow::Result<usize> {
     let partitions = vec![partition(0), partition(1)];
     let commit = OffsetCommitRequest {
         group_id: "g".to_owned(),
-        topics: vec![OffsetCommitTopic { name: TOPIC.to_owned(), partitions }],
+        topics: vec![OffsetCommitTopic {
+            name: TOPIC.to_owned(),
+            partitions,
+            ..Default::default()
+        }],
         ..OffsetCommitRequest::default()
     };
     wait_until("the coordinator is there", async || {

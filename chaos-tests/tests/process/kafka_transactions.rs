@@ -85,7 +85,7 @@ impl Producer {
             transactional_id: Some(ID.to_owned()),
             acks: -1,
             timeout_ms: 20_000,
-            topics: vec![ProduceTopic { name: TOPIC.to_owned(), partitions }],
+            topics: vec![ProduceTopic { name: TOPIC.to_owned(), partitions, ..Default::default() }],
         })
     }
 
@@ -105,7 +105,11 @@ impl Producer {
             producer_id: self.id,
             producer_epoch: self.epoch,
             generation_id: -1,
-            topics: vec![TxnOffsetCommitTopic { name: TOPIC.to_owned(), partitions }],
+            topics: vec![TxnOffsetCommitTopic {
+                name: TOPIC.to_owned(),
+                partitions,
+                ..Default::default()
+            }],
             ..Default::default()
         }
     }
@@ -325,6 +329,7 @@ async fn an_operator_finds_and_aborts_a_live_transaction() -> anyhow::Result<()>
             committed,
             topics: topics.clone(),
             coordinator_epoch: i32::MAX,
+            ..Default::default()
         };
         let write = WriteTxnMarkersRequest { markers: vec![marker] };
         let code = |r: &WriteTxnMarkersResponse| r.markers[0].topics[0].partitions[0].error_code;

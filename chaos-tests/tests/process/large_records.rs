@@ -61,7 +61,7 @@ async fn passes_both_ports(cluster: &Cluster, value: &Bytes) -> anyhow::Result<(
     assert_eq!((written.error_code, written.base_offset), (ErrorCode::None, 1));
 
     let partitions = vec![FetchPartition { max_bytes: 1, ..Default::default() }];
-    let topics = vec![FetchTopic { name: "large".to_owned(), partitions }];
+    let topics = vec![FetchTopic { name: "large".to_owned(), partitions, ..Default::default() }];
     let fetched = kafka.ask(12, &FetchRequest { topics, ..Default::default() }).await?;
     let first = decode_records(&fetched.topics[0].partitions[0].records).next();
     assert!(first.context("a record")??.value.as_ref() == Some(value));

@@ -121,8 +121,11 @@ fn offsets_of_partitions_that_a_node_does_not_know_are_returned() -> anyhow::Res
         let (topic, replicas) = on_controller(TOPIC);
         admin.create_assigned_topic(topic, replicas).await?;
         admin.commit_offsets("g", vec![offset(0)]).await?;
-        let topics =
-            Some(vec![OffsetFetchTopic { name: TOPIC.to_owned(), partition_indexes: vec![0] }]);
+        let topics = Some(vec![OffsetFetchTopic {
+            name: TOPIC.to_owned(),
+            partition_indexes: vec![0],
+            ..Default::default()
+        }]);
         let request = OffsetFetchRequest { group_id: "g".to_owned(), topics, ..Default::default() };
         let fetched = connect(&cluster, stale).await?.ask(7, &request).await?;
         assert_eq!(fetched.topics[0].partitions[0].committed_offset, 0, "{fetched:?}");

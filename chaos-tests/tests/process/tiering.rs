@@ -107,6 +107,7 @@ async fn kafka_fetch(cluster: &Cluster, topics: &[&str]) -> anyhow::Result<Vec<(
     let topic = |name: &&str| FetchTopic {
         name: (*name).to_owned(),
         partitions: vec![FetchPartition { max_bytes: 1 << 20, ..Default::default() }],
+        ..Default::default()
     };
     let topics = topics.iter().map(topic).collect();
     let request = FetchRequest {

@@ -112,7 +112,11 @@ async fn a_full_fetch_response_still_reports_deleted_offsets() -> anyhow::Result
     source.client.admin().delete_records(TOPIC, 1, Some(1)).await?;
     let partitions =
         [0, 1].map(|index| FetchPartition { index, max_bytes: 1, ..Default::default() });
-    let topics = vec![FetchTopic { name: TOPIC.to_owned(), partitions: partitions.into() }];
+    let topics = vec![FetchTopic {
+        name: TOPIC.to_owned(),
+        partitions: partitions.into(),
+        ..Default::default()
+    }];
     let request = FetchRequest { max_bytes: 1, topics, ..Default::default() };
     let response = crate::kafka_calls::connect(&source.cluster, 1).await?.ask(12, &request).await?;
     assert_eq!(response.topics[0].partitions[1].error_code, ErrorCode::OffsetOutOfRange);

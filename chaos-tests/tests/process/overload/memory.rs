@@ -67,7 +67,7 @@ async fn all_clients(
 fn fetch_everything() -> FetchRequest {
     let partition = |index| FetchPartition { index, max_bytes: 1 << 20, ..Default::default() };
     let partitions = (0..PARTITIONS.cast_signed()).map(partition).collect();
-    let topics = vec![FetchTopic { name: TOPIC.to_owned(), partitions }];
+    let topics = vec![FetchTopic { name: TOPIC.to_owned(), partitions, ..Default::default() }];
     FetchRequest {
         max_wait_ms: 500,
         min_bytes: 1,

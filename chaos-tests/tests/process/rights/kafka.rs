@@ -83,10 +83,10 @@ async fn every_kafka_request_needs_its_right() -> anyhow::Result<()> {
     callers.ask(ListGroupsRequest::default(), Nothing).await?;
 
     let partitions = vec![ProducePartition::default()];
-    let topics = vec![ProduceTopic { name: name(), partitions }];
+    let topics = vec![ProduceTopic { name: name(), partitions, ..Default::default() }];
     callers.ask(ProduceRequest { acks: -1, topics, ..Default::default() }, topic(O::Write)).await?;
     let partitions = vec![FetchPartition { max_bytes: 1, ..Default::default() }];
-    let topics = vec![FetchTopic { name: name(), partitions }];
+    let topics = vec![FetchTopic { name: name(), partitions, ..Default::default() }];
     callers
         .ask(FetchRequest { max_bytes: 1, topics, ..Default::default() }, topic(O::Read))
         .await?;
@@ -155,7 +155,11 @@ async fn every_kafka_request_needs_its_right() -> anyhow::Result<()> {
     // Of a topic that alice may always read.
     callers.guarded.allow("alice", O::Read, K::Topic, "read-by-alice").await?;
     let partitions = vec![OffsetCommitPartition::default()];
-    let topics = vec![OffsetCommitTopic { name: "read-by-alice".to_owned(), partitions }];
+    let topics = vec![OffsetCommitTopic {
+        name: "read-by-alice".to_owned(),
+        partitions,
+        ..Default::default()
+    }];
     let commit = OffsetCommitRequest { group_id: name(), topics, ..Default::default() };
     callers.ask(commit, group(O::Read)).await?;
     let groups = vec![OffsetFetchGroup { group_id: name(), ..Default::default() }];
@@ -231,7 +235,11 @@ async fn every_kafka_request_needs_its_right() -> anyhow::Result<()> {
     let commit = TxnOffsetCommitRequest {
         transactional_id: name(),
         group_id: group_id(),
-        topics: vec![TxnOffsetCommitTopic { name: "read-by-alice".to_owned(), partitions }],
+        topics: vec![TxnOffsetCommitTopic {
+            name: "read-by-alice".to_owned(),
+            partitions,
+            ..Default::default()
+        }],
         ..Default::default()
     };
     callers.ask(commit, transactional_id(O::Write)).await?;
