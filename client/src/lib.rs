@@ -142,7 +142,7 @@ pub use settings::ConfigChange;
 
 /// The types of a custom network, for [`Client::connect_over`].
 pub mod network {
-    pub use ottla_host::{Accept, Listener, Network, Peer, Socket, Stream};
+    pub use ottla_host::{Accept, HandshakeObserver, Listener, Network, Peer, Socket, Stream};
 }
 
 /// The result of adding partitions to a topic.

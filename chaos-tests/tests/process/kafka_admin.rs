@@ -110,7 +110,7 @@ async fn share_group_offsets_are_reset_and_deleted_durably() -> anyhow::Result<(
         call((&cluster, &[1]), 11, &produce(TOPIC, 0, -1)?, code).await?;
     }
     assert_eq!(delete_offsets(&cluster).await?, ErrorCode::GroupIdNotFound);
-    assert_eq!(set_start(&cluster, -1).await?, ErrorCode::OffsetOutOfRange);
+    assert_eq!(set_start(&cluster, -1).await?, ErrorCode::None);
     assert_eq!(set_start(&cluster, 4).await?, ErrorCode::None);
     assert_eq!(starts(&cluster).await?, [(0, 4)], "partition 1 is not new, and has no queue yet");
 

@@ -35,7 +35,7 @@ async fn strangers_are_answered_or_hung_up_on() -> anyhow::Result<()> {
     // It goes on with one that is known.
     let told = client.ask(3, &ApiVersionsRequest::default()).await?;
     let produce = told.api_keys.iter().find(|api| api.api_key == 0).expect("produce");
-    assert_eq!((produce.min_version, produce.max_version), (0, 12));
+    assert_eq!((produce.min_version, produce.max_version), (0, 13));
 
     for bytes in [
         &b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"[..],

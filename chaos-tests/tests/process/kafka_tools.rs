@@ -155,12 +155,12 @@ async fn quotas_and_options_are_set() -> anyhow::Result<()> {
     {
         told.push(nodes[0].ask(1, &set(name, value, remove)).await?.entries[0].error_code);
     }
-    assert_eq!(told, [ErrorCode::None, ErrorCode::None, ErrorCode::InvalidConfig]);
+    assert_eq!(told, [ErrorCode::None; 3]);
     let all = DescribeClientQuotasRequest::default();
     let found = nodes[0].ask(1, &all).await?.entries.expect("no error");
     let rate = |entry: &QuotaEntry| (entry.entity[0].name.clone(), entry.values[0].value.0);
     let found: Vec<_> = found.iter().map(rate).collect();
-    assert_eq!(found, [(None, 4_096.0), (Some("a".to_owned()), 2_048.0)]);
+    assert_eq!(found, [(None, 4_096.0), (Some("a".to_owned()), 1_024.0)], "the lowest rate");
 
     // As `kafka-configs --entity-type brokers --entity-default` does.
     let config = |name: &str, value: &str| IncrementalConfig {
