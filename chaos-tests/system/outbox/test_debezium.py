@@ -7,7 +7,9 @@ import pytest
 
 from system.harness import connect
 from system.harness.cluster import Cluster
+from system.harness.dev import DevCluster
 from system.harness.process import run
+from system.harness.tools import ROOT
 from system.harness.wait import wait_until
 
 from .recipe import TOPIC, Recipe
@@ -88,4 +90,18 @@ def test_without_topic_creation_the_connector_waits(cluster, recipe):
     wait_until("the state of the task", states, ["RUNNING"])
     assert TOPIC not in cluster.cli("topic", "list")
     cluster.cli("topic", "create", TOPIC)
+    assert check_events(cluster, recipe) == 0
+
+
+def test_on_a_secured_cluster(tmp_path, stack):
+    cluster = stack.enter_context(DevCluster(tmp_path / "cluster", "--secure"))
+    recipe = Recipe(stack, cluster.kafka, tmp_path)
+    page = (ROOT / "docs/kafka-clients.md").read_text()
+    login = re.search(r"security\.protocol=.*?(?=```)", page, re.DOTALL)[0]
+    login = login.replace("alice", "admin").replace("…", cluster.password)
+    lines = login.replace("/etc/ottla/certs/ca.pem", str(cluster.ca)).splitlines(keepends=True)
+    recipe.properties += "".join(it + line for it in ("", "producer.", "admin.") for line in lines)
+    recipe.place_orders(20)
+    recipe.start_worker()
+    recipe.create_connector()
     assert check_events(cluster, recipe) == 0
