@@ -1,9 +1,13 @@
-"""Java share consumers take the records of a topic as jobs, while a node is killed."""
+"""Java share consumers take the records of a topic as jobs."""
+
+import time
 
 import pytest
+from confluent_kafka import Producer
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
 from system.harness.process import LineProcess
-from system.harness.wait import wait_until
+from system.harness.wait import TIMEOUT, wait_until
 
 from .programs import java_tool
 
@@ -38,3 +42,28 @@ def test_share_consumers_finish_all_jobs_through_a_kill(cluster, stack):
     for worker in workers:
         worker.terminate()
         worker.wait(CLOSE_SECONDS)
+
+
+@pytest.mark.quick
+def test_a_group_starts_by_duration(cluster, stack):
+    cluster.cli("topic", "create", TOPIC, "--partitions", "3")
+    config = {"bootstrap.servers": cluster.kafka}
+    producer, admin = Producer(config), AdminClient(config)
+    for partition, ages in enumerate([(90, 30), (80, 20), (70,)]):
+        for minutes in ages:
+            timestamp = int((time.time() - 60 * minutes) * 1000)
+            producer.produce(TOPIC, str(minutes), partition=partition, timestamp=timestamp)
+    assert producer.flush(TIMEOUT) == 0
+    entry = ConfigEntry(
+        "share.auto.offset.reset", "by_duration:PT1H", incremental_operation=AlterConfigOpType.SET
+    )
+    group = ConfigResource("group", GROUP, incremental_configs=[entry])
+    admin.incremental_alter_configs([group])[group].result()
+    # This one gets its start without a worker.
+    cluster.cli("queue", "set", "early", "--begin-within=1h", "--topic", TOPIC)
+    assert cluster.cli.json("queue", "describe", "early")["waiting"] == 2
+
+    flags = ["--topic", TOPIC, "--group", GROUP]
+    command = java_tool("consumer.ConsoleShareConsumer", cluster.kafka, *flags)
+    worker = stack.enter_context(LineProcess(command))
+    wait_until("the recent records", lambda: sorted(map(int, worker.lines)), [20, 30])

@@ -165,7 +165,7 @@ export const messages = {
   ScramPassword: "mechanism:1ScramMechanism iterations:2u salt:3y salted_password:4y",
   SearchRequest: "topic:1s partition:2u offset:3U until:4?U text:5y ignore_case:6b most:7U",
   SearchResponse: "header:1ResponseHeader records:2*ConsumedRecord next_offset:3U log_start_offset:4U",
-  ShareGroupOptions: "lease_ms:1?u max_deliveries:2?u first_pause_ms:3?u longest_pause_ms:4?u ordered:5?b priorities:6?b repeat_window_ms:7?u dead_letter_topic:8?s begins_at_end:9?b keep_ms:10?U ttl_ms:11?U max_length:12?u overflow:13?Overflow idle_timeout_ms:14?U priority_step_ms:15?u",
+  ShareGroupOptions: "lease_ms:1?u max_deliveries:2?u first_pause_ms:3?u longest_pause_ms:4?u ordered:5?b priorities:6?b repeat_window_ms:7?u dead_letter_topic:8?s begins_at_end:9?b keep_ms:10?U ttl_ms:11?U max_length:12?u overflow:13?Overflow idle_timeout_ms:14?U priority_step_ms:15?u begin_within_ms:16?U",
   SharePartition: "topic:1s partition:2u start:3U next:4U ready:5U leased:6U later:7U dead:8U unread:9U first_ready:10?U cancelled:11U counted_until:12U counting:13b",
   ShareWorker: "member_id:1s client_id:2s host:3s topics:4*s",
   StartMovesRequest: "rebalance:1Rebalance replication_factor:2ReplicationFactor validate_only:3b request_id:4y",

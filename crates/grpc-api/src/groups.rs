@@ -89,6 +89,7 @@ fn commit(request: v1::CommitOffsetsRequest) -> Result<CommitOffsets, ApiError> 
         },
     );
     Ok(CommitOffsets {
+        retention_ms: 0,
         group,
         committer: CommittedBy::Consumer(committer),
         transaction,

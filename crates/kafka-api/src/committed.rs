@@ -28,8 +28,15 @@ impl Handler {
             ..0 => CommittedBy::Consumer(Committer::Anybody),
             _ => CommittedBy::Member(Member { id, instance_id, generation }),
         };
+        let retention_ms = u64::try_from(request.retention_time_ms).unwrap_or(0);
         let topics = self
-            .commit::<OffsetCommitRequest>(request.group_id, committer, None, request.topics)
+            .commit::<OffsetCommitRequest>(
+                request.group_id,
+                committer,
+                None,
+                retention_ms,
+                request.topics,
+            )
             .await;
         OffsetCommitResponse { throttle_time_ms: 0, topics }
     }
@@ -39,6 +46,7 @@ impl Handler {
         group: String,
         committer: CommittedBy,
         transaction: Option<(Producer, TransactionRef)>,
+        retention_ms: u64,
         topics: Vec<OffsetCommitTopic>,
     ) -> Vec<CommittedTopic> {
         let names = Vec::from_iter(
@@ -55,6 +63,7 @@ impl Handler {
             transaction,
             offsets,
             strict: false,
+            retention_ms,
         };
         let mut errors = self.call(commit).await.map(Vec::into_iter);
         let mut result = |topic: Option<&str>, partition: OffsetCommitPartition| PartitionError {

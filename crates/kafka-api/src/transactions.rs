@@ -149,6 +149,7 @@ impl Handler {
                 request.group_id,
                 committer,
                 Some((producer, transaction)),
+                0,
                 topics.collect(),
             )
             .await;

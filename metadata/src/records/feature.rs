@@ -100,8 +100,8 @@ impl FeatureLevel {
     /// From this level on, the metadata holds full disks and the targets of the planner.
     pub const AUTOPILOT: Self = Self(7);
 
-    /// From this level on, groups store negative offsets, `auto_create_topics` is dynamic, and there are
-    /// quotas for the default user and for a user's client id.
+    /// From this level on, groups store negative offsets and their retention, queues can start by age,
+    /// `auto_create_topics` is dynamic, and there are quotas for the default user and a user's client id.
     pub const KAFKA_PARITY: Self = Self(7);
 
     /// The newest level that this release supports.

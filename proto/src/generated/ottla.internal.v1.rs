@@ -1834,6 +1834,9 @@ pub struct OffsetValue {
     /// The offset accounts for the partition's losses up to this leader epoch. From feature level 7.
     #[prost(uint32, tag = "7")]
     pub loss_epoch: u32,
+    /// The client requested that the offset is kept at least this long. From feature level 7.
+    #[prost(uint64, tag = "8")]
+    pub retention_ms: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct PendingValue {

@@ -1631,6 +1631,10 @@ pub struct ShareGroupOptions {
     /// One level of priority outweighs this much waiting time. Default: 60,000 ms.
     #[prost(uint32, optional, tag = "15")]
     pub priority_step_ms: ::core::option::Option<u32>,
+    /// Starts each topic at its first record that is at most this old, unless `begins_at_end` is set.
+    /// Default: 0 (any age).
+    #[prost(uint64, optional, tag = "16")]
+    pub begin_within_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListShareGroupsRequest {}

@@ -35,6 +35,8 @@ pub struct CommitOffsets {
     /// Commits all offsets or none, and rejects those beyond the end of their partition. Otherwise,
     /// as in Kafka, the valid ones are committed and the end is not checked.
     pub strict: bool,
+    /// Keeps the offsets this long, if the cluster's retention is shorter.
+    pub retention_ms: u64,
 }
 
 impl Operation<CoordinatorError> for CommitOffsets {
@@ -87,7 +89,7 @@ impl CommitOffsets {
         self,
         call: Call<'_>,
     ) -> Result<Vec<Option<ApiError>>, CoordinatorError> {
-        let Self { group, committer, transaction, offsets, strict } = self;
+        let Self { group, committer, transaction, offsets, strict, retention_ms } = self;
         let Call { broker, deadline, .. } = call;
         let partition = offsets_partition(call, &group).await?;
         broker.groups.check(&group)?;
@@ -106,6 +108,7 @@ impl CommitOffsets {
             errors = offsets.iter().map(|offset| add(offset).err()).collect();
             errors.iter().flatten().for_each(|error| call.context.record_error(error));
         }
+        commits.iter_mut().for_each(|commit| commit.retention_ms = retention_ms);
         let Some((producer, transaction)) = transaction else {
             let commit = broker.groups.commit(&group, committer, commits);
             return coordinate(call, &group, commit).await.map(|()| errors);
@@ -170,6 +173,7 @@ fn resolve(call: Call<'_>, image: &Image, commit: &v1::OffsetCommit) -> Result<C
         leader_epoch,
         metadata: commit.metadata.clone(),
         standby: image.mirrors.following(topic).map(|it| it.adopted_at),
+        retention_ms: 0,
     })
 }
 

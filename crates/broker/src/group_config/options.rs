@@ -126,7 +126,11 @@ impl Options {
             Target::Lease => number(self.queue.lease_ms),
             Target::MaxDeliveries => number(self.queue.max_deliveries),
             Target::OffsetReset => {
-                Some(if self.queue.begins_at_end? { "latest" } else { "earliest" }.to_owned())
+                Some(match (self.queue.begins_at_end?, self.queue.begin_within_ms()) {
+                    (true, _) => "latest".to_owned(),
+                    (false, 0) => "earliest".to_owned(),
+                    (false, ms) => format_by_duration(ms),
+                })
             }
             Target::DeadLetterTopic => self.queue.dead_letter_topic.clone(),
             Target::Fixed { ottla, .. } => Some(ottla.to_owned()),
@@ -151,12 +155,12 @@ impl Options {
                 Target::Lease => self.queue.lease_ms = number()?,
                 Target::MaxDeliveries => self.queue.max_deliveries = number()?,
                 Target::OffsetReset => {
-                    self.queue.begins_at_end = match text {
-                        None => None,
-                        Some("earliest") => Some(false),
-                        Some("latest") => Some(true),
-                        Some(_) => return Err(reject("a queue starts at `earliest` or `latest`")),
-                    };
+                    let expected =
+                        "expected `earliest`, `latest` or a value like `by_duration:PT1H`";
+                    let start =
+                        text.map(|text| parse_offset_reset(text).ok_or_else(|| reject(expected)));
+                    (self.queue.begins_at_end, self.queue.begin_within_ms) =
+                        start.transpose()?.unzip();
                 }
                 Target::DeadLetterTopic => self.queue.dead_letter_topic.clone_from(value),
                 Target::Fixed { kafka, ottla, reason } => {
@@ -195,6 +199,27 @@ pub(super) fn queue_change(
         return Ok(Some((after, true)));
     }
     Ok(Some((Options::default().with(changes)?.queue, false)))
+}
+
+/// Returns `begins_at_end` and `begin_within_ms`.
+fn parse_offset_reset(text: &str) -> Option<(bool, u64)> {
+    if let "earliest" | "latest" = text {
+        return Some((text == "latest", 0));
+    }
+    let text = text.strip_prefix("by_duration:")?.to_ascii_uppercase();
+    let (rest, duration) = iso8601::parsers::parse_duration(text.as_bytes()).ok()?;
+    let ms = u64::try_from(std::time::Duration::from(duration).as_millis()).ok()?;
+    rest.is_empty().then_some((ms == 0, ms))
+}
+
+fn format_by_duration(ms: u64) -> String {
+    match [(3_600_000, 'H'), (60_000, 'M'), (1_000, 'S')]
+        .into_iter()
+        .find(|it| ms.is_multiple_of(it.0))
+    {
+        Some((unit_ms, unit)) => format!("by_duration:PT{}{unit}", ms / unit_ms),
+        None => format!("by_duration:PT{}.{:03}S", ms / 1_000, ms % 1_000),
+    }
 }
 
 fn invalid(message: String) -> ApiError {
@@ -243,11 +268,27 @@ mod tests {
     }
 
     #[test]
+    fn a_start_by_duration_is_reported_in_its_largest_unit() {
+        for (duration, reported) in [
+            ("P2D", "by_duration:PT48H"),
+            ("PT168H", "by_duration:PT168H"),
+            ("pt1h30m", "by_duration:PT90M"),
+            ("PT1.5S", "by_duration:PT1.500S"),
+            ("PT0S", "latest"),
+        ] {
+            let options =
+                set("share.auto.offset.reset", &format!("by_duration:{duration}")).unwrap();
+            assert_eq!(options.get(Target::OffsetReset).unwrap(), reported);
+        }
+    }
+
+    #[test]
     fn a_rejection_names_its_reason() {
         for (name, value, reason) in [
             ("session.timeout.ms", "9000", "unknown group option"),
             ("consumer.session.timeout.ms", "0", "positive integer"),
-            ("share.auto.offset.reset", "by_duration:PT1H", "`earliest` or `latest`"),
+            ("share.auto.offset.reset", "by_duration:P1D2H", "by_duration:PT1H"),
+            ("share.auto.offset.reset", "by_duration:-PT1H", "by_duration:PT1H"),
             ("share.renew.acknowledge.enable", "false", "always be renewed"),
             ("streams.num.standby.replicas", "1", "not supported"),
         ] {

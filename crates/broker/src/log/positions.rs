@@ -12,6 +12,11 @@ use tokio::time::{Instant, timeout, timeout_at};
 /// before the watermark arrives.
 const WATERMARK_TIMEOUT: Duration = Duration::from_millis(20);
 
+enum Lookup {
+    Offset(Offset),
+    Timestamp(i64),
+}
+
 pub(crate) struct Position {
     pub(crate) high_watermark: Offset,
     /// The first record at or above the requested offset, or else the high watermark.
@@ -50,6 +55,38 @@ impl Partitions {
         offset: Offset,
         deadline: Instant,
     ) -> Result<Position, ApiError> {
+        self.locate(image, id, Lookup::Offset(offset), deadline).await
+    }
+
+    /// Returns the first record that is at most `age_ms` old, or else the high watermark.
+    pub(crate) async fn first_within(
+        &self,
+        id: PartitionId,
+        age_ms: u64,
+        deadline: Instant,
+    ) -> Result<Offset, ApiError> {
+        let since_ms = self.metadata.clock().now_ms().saturating_sub_unsigned(age_ms).max(0);
+        Ok(self
+            .locate(&self.metadata.image(), id, Lookup::Timestamp(since_ms), deadline)
+            .await?
+            .next)
+    }
+
+    async fn locate(
+        &self,
+        image: &Image,
+        id: PartitionId,
+        lookup: Lookup,
+        deadline: Instant,
+    ) -> Result<Position, ApiError> {
+        let (position, wire_position, offset, timestamp_ms) = match lookup {
+            Lookup::Offset(offset) => {
+                (OffsetPosition::Offset(offset), v1::OffsetPosition::Offset, offset, 0)
+            }
+            Lookup::Timestamp(ms) => {
+                (OffsetPosition::Timestamp(ms), v1::OffsetPosition::Timestamp, 0, ms)
+            }
+        };
         let unknown = || ApiError::new(R::UnknownTopic, "the topic was deleted");
         let topic = &image.topics.get(&id.topic).ok_or_else(unknown)?.name;
         let (high_watermark, next, timestamp_ms) = match leader_in(image, id) {
@@ -58,7 +95,8 @@ impl Partitions {
                     topic: topic.clone(),
                     topic_id: id.topic.to_wire().into(),
                     partition: id.index,
-                    position: v1::OffsetPosition::Offset.into(),
+                    position: wire_position.into(),
+                    timestamp_ms,
                     offset,
                     ..Default::default()
                 };
@@ -72,8 +110,7 @@ impl Partitions {
                 (found.high_watermark, found.offset, found.timestamp_ms)
             }
             _ => {
-                let (position, isolation) =
-                    (OffsetPosition::Offset(offset), Isolation::ReadUncommitted);
+                let isolation = Isolation::ReadUncommitted;
                 let found =
                     self.replicas.list_offset(topic, id.index, position, isolation, deadline);
                 let found = self.in_topic(topic, Some(id.topic), found).await?;

@@ -139,6 +139,7 @@ fn to_commit(
     let partition = PartitionId { topic: TopicId::from_wire(&topic_id)?, index };
     let standby = image.mirrors.following(partition.topic).map(|it| it.adopted_at);
     (standby.is_some() || is_restore).then_some(Commit {
+        retention_ms: 0,
         standby,
         partition,
         offset,

@@ -147,6 +147,7 @@ impl Operation for v1::AlterShareGroupRequest {
         )
         .await?;
         if !partitions.is_empty() {
+            skip_old_records(call, &group, &mut partitions).await?;
             send(call, &group, Subscribe { partitions }).await?;
         }
         if !remove_topics.is_empty() {
@@ -295,6 +296,29 @@ pub(crate) async fn send<Q: Request<Coordinator = ShareCoordinator>>(
 ) -> Result<Q::Response, ApiError> {
     check_group(group)?;
     broker.shares.router.send(&group.into(), request, deadline).await
+}
+
+/// Moves the start of each range past the records that the group's `begin_within_ms` excludes.
+pub(super) async fn skip_old_records(
+    call: Call<'_>,
+    group: &str,
+    ranges: &mut [(PartitionId, Range<Offset>)],
+) -> Result<(), ApiError> {
+    let age_ms = match Box::pin(send(call, group, Describe)).await {
+        Err(error) if error.reason == R::UnknownGroup => 0,
+        found => found?.options.unwrap_or_default().begin_within_ms(),
+    };
+    if age_ms > 0 {
+        for (id, range) in ranges {
+            range.start = call
+                .broker
+                .partitions
+                .first_within(*id, age_ms, call.deadline)
+                .await?
+                .min(range.end);
+        }
+    }
+    Ok(())
 }
 
 /// The current offsets of each partition of a topic.

@@ -145,6 +145,10 @@ impl JobRecords {
             ReadFrom::At(offset) | ReadFrom::Count(offset) => (offset, Offset::MAX),
             ReadFrom::Gap(start, end) => (start, end),
             ReadFrom::Start => return Ok(empty_at(self.position(id, 0).await?.next)),
+            ReadFrom::Within(age_ms) => {
+                let deadline = Instant::now() + REQUEST_TIMEOUT;
+                return Ok(empty_at(self.partitions.first_within(id, age_ms, deadline).await?));
+            }
             ReadFrom::End => {
                 return Ok(empty_at(self.position(id, Offset::MAX).await?.high_watermark));
             }

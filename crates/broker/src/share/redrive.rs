@@ -357,6 +357,7 @@ impl Redrive<'_> {
             leader_epoch: None,
         };
         let commit = CommitOffsets {
+            retention_ms: 0,
             group: self.group.clone(),
             committer: CommittedBy::Consumer(Committer::Anybody),
             transaction: None,

@@ -1,6 +1,6 @@
 //! Changes the bindings and push settings of queues, and lists and restores their jobs.
 
-use super::admin::{authorize_topics, check_change, offset_ranges, send};
+use super::admin::{authorize_topics, check_change, offset_ranges, send, skip_old_records};
 use super::subscription::check_filters;
 use super::{Worker, partition_of, require_level_6};
 use crate::auth::Principal;
@@ -31,7 +31,9 @@ impl Operation for v1::BindShareGroupRequest {
             start: range.start,
             end: range.end,
         };
-        let partitions = offset_ranges(call, &self.topic).await?.into_iter().map(offsets).collect();
+        let mut ranges = offset_ranges(call, &self.topic).await?;
+        skip_old_records(call, &change.group, &mut ranges).await?;
+        let partitions = ranges.into_iter().map(offsets).collect();
         let bound =
             send(call, &change.group, wire::ShareBind { change: Some(self), partitions }).await?;
         Ok(v1::BindShareGroupResponse { header: call.broker.header(), ..bound })

@@ -97,6 +97,10 @@ pub(crate) struct Set {
     #[arg(long, value_name = "PLACE")]
     begin: Option<Begin>,
 
+    /// With `--begin start`, skip existing jobs that are older than this. Default: 0 (none).
+    #[arg(long, value_name = "DURATION", value_parser = span)]
+    begin_within: Option<Duration>,
+
     /// Reset all other options to their defaults.
     #[arg(long)]
     defaults: bool,
@@ -156,6 +160,7 @@ pub(super) async fn run(args: Set) -> anyhow::Result<()> {
             _ => topic,
         }),
         begins_at_end: args.begin.map(|begin| begin == Begin::End),
+        begin_within_ms: long_millis(args.begin_within),
         keep_ms: long_millis(args.keep),
         ttl_ms: long_millis(args.ttl),
         max_length: args.max_length,
@@ -229,6 +234,7 @@ pub(super) fn shown(options: &v1::ShareGroupOptions) -> BTreeMap<&'static str, S
         ("repeat-window", time(options.repeat_window_ms)),
         ("dead-letters", dead_letters),
         ("begin", begin.to_owned()),
+        ("begin-within", ottla_input::length(options.begin_within_ms())),
         ("keep", ottla_input::length(options.keep_ms.unwrap_or(0))),
     ])
 }

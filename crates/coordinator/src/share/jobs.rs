@@ -16,6 +16,8 @@ pub enum ReadFrom {
     Start,
     /// After the last committed record.
     End,
+    /// At the first record that is at most this many milliseconds old.
+    Within(u64),
     /// At this offset.
     At(Offset),
     /// At the first offset. Records from the second one on are not needed.

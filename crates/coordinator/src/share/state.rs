@@ -229,6 +229,12 @@ impl<T> Entry<T> {
         let broken = |error: prost::DecodeError| ApiError::new(R::Internal, error.to_string());
         let mut all = v1::ShareGroupOptions::decode(&all[..]).map_err(broken)?;
         let checked = GroupOptions::of(&all).map_err(|why| ApiError::new(R::InvalidConfig, why))?;
+        if level < FeatureLevel::KAFKA_PARITY && all.begin_within_ms.take().is_some_and(|ms| ms > 0)
+        {
+            let message =
+                "a start by age requires feature level 7: run `ottla cluster features --upgrade`";
+            return Err(ApiError::new(R::FeatureLevelTooLow, message));
+        }
         if level < FeatureLevel::QUEUE_ROUTING {
             (all.ttl_ms, all.max_length, all.overflow, all.idle_timeout_ms, all.priority_step_ms) =
                 Default::default();

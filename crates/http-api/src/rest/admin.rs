@@ -55,6 +55,7 @@ options! {
     repeat_window_ms: u32,
     dead_letter_topic: String,
     begins_at_end: bool,
+    begin_within_ms: u64,
     keep_ms: u64,
     ttl_ms: u64,
     max_length: u32,

@@ -64,6 +64,7 @@ stories!(
     redundancy_after_growth,
     drain_needs_its_level,
     settings,
+    kafka_options_need_level_7,
     later_options_need_their_level,
     ignored_options,
     producer_ids,

@@ -33,6 +33,7 @@ class QueueOptions(TypedDict, total=False):
     repeat_window_ms: int
     dead_letter_topic: str
     begins_at_end: bool
+    begin_within_ms: int
     keep_ms: int
     ttl_ms: int
     max_length: int

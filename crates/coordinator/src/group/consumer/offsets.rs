@@ -43,6 +43,8 @@ pub struct Commit {
     pub metadata: String,
     /// Set while the topic is a mirror's copy. It differs after each swap of the clusters.
     pub standby: Option<u64>,
+    /// Keeps the offset this long, if the cluster's retention is shorter.
+    pub retention_ms: u64,
 }
 
 impl Groups {
@@ -203,7 +205,8 @@ impl Group {
         let is_old = |(of, record): &(&PartitionId, &OffsetRecord)| {
             !self.record.topics.contains_key(&of.topic)
                 && !self.is_pending(**of)
-                && record.committed_at_ms.saturating_add(retention_ms) <= now_ms
+                && record.committed_at_ms.saturating_add(retention_ms.max(record.retention_ms))
+                    <= now_ms
         };
         self.offsets.iter().filter(is_old).map(|(of, _)| *of).collect()
     }
@@ -215,7 +218,7 @@ pub(super) fn offset_record(
     losses: &ottla_metadata::image::Losses,
     now: Now,
 ) -> (PartitionId, OffsetRecord) {
-    let Commit { partition, offset, leader_epoch, metadata, standby } = commit;
+    let Commit { partition, offset, leader_epoch, metadata, standby, retention_ms } = commit;
     // Keeps timestamps in write order: see `pending`.
     let pending = group.pending.values().filter_map(|pending| pending.offsets.get(&partition));
     let after_pending = pending.map(|record| record.committed_at_ms.saturating_add(1));
@@ -229,6 +232,7 @@ pub(super) fn offset_record(
             metadata,
             committed_at_ms,
             standby,
+            retention_ms,
             is_mirrored: false,
             loss_epoch: losses.tail_epoch(partition).0,
         },

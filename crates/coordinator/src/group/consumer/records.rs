@@ -166,7 +166,12 @@ impl Record {
         }
         let mut older = self.clone();
         match &mut older {
-            Self::Offset(.., offset) => _ = offset.take_if(|it| !is_position(it)),
+            Self::Offset(.., offset) => {
+                *offset = offset
+                    .take()
+                    .filter(is_position)
+                    .map(|it| OffsetRecord { retention_ms: 0, ..it });
+            }
             Self::Pending(.., Some(pending)) => pending.offsets.retain(|_, it| is_position(it)),
             _ => {}
         }

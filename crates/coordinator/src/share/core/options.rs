@@ -119,6 +119,8 @@ pub struct GroupOptions {
     pub keep_ms: u64,
     /// A topic's jobs count from when the group begins with it. Else all that are there do.
     pub begins_at_end: bool,
+    /// Otherwise a topic starts at its first record that is at most this old; 0: any age.
+    pub begin_within_ms: u64,
 }
 
 /// How long a lease may be: time for an answer, and a day.
@@ -156,6 +158,7 @@ impl Default for GroupOptions {
             dead_letters: DeadLetters::default(),
             keep_ms: KEEP_MS,
             begins_at_end: false,
+            begin_within_ms: 0,
         }
     }
 }
@@ -205,6 +208,7 @@ impl GroupOptions {
             },
             keep_ms: set.keep_ms.unwrap_or(KEEP_MS),
             begins_at_end: set.begins_at_end.unwrap_or(false),
+            begin_within_ms: set.begin_within_ms(),
         })
     }
 
@@ -225,6 +229,7 @@ impl GroupOptions {
                 DeadLetters::Into(topic) => Some(topic.to_string()),
             },
             begins_at_end: Some(self.begins_at_end),
+            begin_within_ms: Some(self.begin_within_ms),
             keep_ms: Some(self.keep_ms),
             ttl_ms: Some(self.ttl_ms),
             max_length: Some(self.limit.map_or(0, |limit| limit.jobs as u32)),

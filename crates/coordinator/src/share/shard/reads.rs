@@ -75,6 +75,7 @@ impl ShareShard {
             },
             None if !group.is_wanted(partition) => return,
             None if options.begins_at_end => ReadFrom::End,
+            None if options.begin_within_ms > 0 => ReadFrom::Within(options.begin_within_ms),
             None => ReadFrom::Start,
             Some(queue) => {
                 // Status would otherwise report a repaired or deleted gap until a worker connects.
@@ -175,7 +176,7 @@ impl ShareShard {
                 offset
             }
             (Some(ReadFrom::Count(offset)), Some(_)) => offset,
-            (Some(ReadFrom::Start | ReadFrom::End), None) => {
+            (Some(ReadFrom::Start | ReadFrom::End | ReadFrom::Within(_)), None) => {
                 if entry.subscribe(&topic.name, topic.id, topic.partitions) {
                     entry.sync_subscriptions(batch, id, &image, now);
                 }

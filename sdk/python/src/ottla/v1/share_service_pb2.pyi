@@ -153,7 +153,7 @@ class Settled(_message.Message):
     def __init__(self, correlation_id: _Optional[int] = ..., error: _Optional[_Union[_error_pb2.Error, _Mapping]] = ...) -> None: ...
 
 class ShareGroupOptions(_message.Message):
-    __slots__ = ("lease_ms", "max_deliveries", "first_pause_ms", "longest_pause_ms", "ordered", "priorities", "repeat_window_ms", "dead_letter_topic", "begins_at_end", "keep_ms", "ttl_ms", "max_length", "overflow", "idle_timeout_ms", "priority_step_ms")
+    __slots__ = ("lease_ms", "max_deliveries", "first_pause_ms", "longest_pause_ms", "ordered", "priorities", "repeat_window_ms", "dead_letter_topic", "begins_at_end", "keep_ms", "ttl_ms", "max_length", "overflow", "idle_timeout_ms", "priority_step_ms", "begin_within_ms")
     LEASE_MS_FIELD_NUMBER: _ClassVar[int]
     MAX_DELIVERIES_FIELD_NUMBER: _ClassVar[int]
     FIRST_PAUSE_MS_FIELD_NUMBER: _ClassVar[int]
@@ -169,6 +169,7 @@ class ShareGroupOptions(_message.Message):
     OVERFLOW_FIELD_NUMBER: _ClassVar[int]
     IDLE_TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     PRIORITY_STEP_MS_FIELD_NUMBER: _ClassVar[int]
+    BEGIN_WITHIN_MS_FIELD_NUMBER: _ClassVar[int]
     lease_ms: int
     max_deliveries: int
     first_pause_ms: int
@@ -184,7 +185,8 @@ class ShareGroupOptions(_message.Message):
     overflow: Overflow
     idle_timeout_ms: int
     priority_step_ms: int
-    def __init__(self, lease_ms: _Optional[int] = ..., max_deliveries: _Optional[int] = ..., first_pause_ms: _Optional[int] = ..., longest_pause_ms: _Optional[int] = ..., ordered: bool = ..., priorities: bool = ..., repeat_window_ms: _Optional[int] = ..., dead_letter_topic: _Optional[str] = ..., begins_at_end: bool = ..., keep_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., max_length: _Optional[int] = ..., overflow: _Optional[_Union[Overflow, str]] = ..., idle_timeout_ms: _Optional[int] = ..., priority_step_ms: _Optional[int] = ...) -> None: ...
+    begin_within_ms: int
+    def __init__(self, lease_ms: _Optional[int] = ..., max_deliveries: _Optional[int] = ..., first_pause_ms: _Optional[int] = ..., longest_pause_ms: _Optional[int] = ..., ordered: bool = ..., priorities: bool = ..., repeat_window_ms: _Optional[int] = ..., dead_letter_topic: _Optional[str] = ..., begins_at_end: bool = ..., keep_ms: _Optional[int] = ..., ttl_ms: _Optional[int] = ..., max_length: _Optional[int] = ..., overflow: _Optional[_Union[Overflow, str]] = ..., idle_timeout_ms: _Optional[int] = ..., priority_step_ms: _Optional[int] = ..., begin_within_ms: _Optional[int] = ...) -> None: ...
 
 class ListShareGroupsRequest(_message.Message):
     __slots__ = ()

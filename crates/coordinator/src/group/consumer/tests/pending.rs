@@ -22,6 +22,7 @@ impl Offsets {
     fn send(&mut self, of: InTransaction, offset: u64) -> Record {
         let Self(world, partition) = self;
         let commit = Commit {
+            retention_ms: 0,
             standby: None,
             partition: *partition,
             offset,
@@ -110,6 +111,7 @@ fn a_mirror_does_not_overtake_a_pending_commit_on_the_standby() {
     offsets.send(transaction(7, 1), 10);
     let Offsets(world, partition) = &mut offsets;
     let copied = Commit {
+        retention_ms: 0,
         standby: Some(0),
         partition: *partition,
         offset: 3,

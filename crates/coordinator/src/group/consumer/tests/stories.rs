@@ -274,7 +274,14 @@ fn offsets_of_a_transaction_wait_for_its_end() {
         let of = InTransaction { producer_id: 7, epoch, coordinator_epoch: LeaderEpoch(0) };
         for partition in [first, second] {
             let metadata = String::new();
-            let commit = Commit { standby: None, partition, offset, leader_epoch: None, metadata };
+            let commit = Commit {
+                retention_ms: 0,
+                standby: None,
+                partition,
+                offset,
+                leader_epoch: None,
+                metadata,
+            };
             let (group, by) = (GROUP.into(), Committer::Producer);
             let records = world.groups.commit_in(of, &group, &by, vec![commit], world.now);
             world.write(records.expect("allowed"));
@@ -314,12 +321,38 @@ fn old_offsets_are_forgotten() {
     assert_eq!(world.groups.get(GROUP), Err(GroupError::UnknownGroup));
 }
 
+#[test]
+fn a_client_can_extend_the_retention_of_its_offset_but_not_shorten_it() {
+    let default_ms = GroupOptions::default().offsets_retention_ms;
+    for (retention_ms, kept_ms) in [(1, default_ms), (3 * default_ms, 3 * default_ms)] {
+        let mut world = world();
+        let partition = PartitionId { topic: world.topics.0["t"].0, index: 0 };
+        let commit = crate::group::consumer::Commit {
+            retention_ms,
+            partition,
+            offset: 1,
+            leader_epoch: None,
+            metadata: String::new(),
+            standby: None,
+        };
+        let records =
+            world.groups.commit(&GROUP.into(), &Committer::Anybody, vec![commit], world.now);
+        world.write(records.unwrap());
+        world.now.wall_ms += kept_ms - 1;
+        assert_eq!(world.groups.forget_old_offsets(|_| false, world.now, 100), []);
+        world.now.wall_ms += 1;
+        world.write(world.groups.forget_old_offsets(|_| false, world.now, 100));
+        assert_eq!(world.groups.get(GROUP), Err(GroupError::UnknownGroup));
+    }
+}
+
 /// A turn is one batch, so a commit must leave room for others.
 #[test]
 fn metadata_of_a_commit_is_bounded() {
     let world = world();
     let topic = world.topics.0["t"].0;
     let commit = |(partition, bytes): (u32, usize)| crate::group::consumer::Commit {
+        retention_ms: 0,
         standby: None,
         partition: PartitionId { topic, index: partition },
         offset: 1,

@@ -235,6 +235,7 @@ impl World {
         offset: u64,
     ) -> Result<(), GroupError> {
         let commit = Commit {
+            retention_ms: 0,
             standby: None,
             partition,
             offset,

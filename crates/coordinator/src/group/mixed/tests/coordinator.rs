@@ -144,6 +144,7 @@ impl Coordinator {
         let group = self.groups.get(&self.id).unwrap();
         let member = group.members.get(sender.id.as_str()).ok_or(ClassicError::UnknownMember)?;
         let commits = vec![Commit {
+            retention_ms: 0,
             standby: None,
             partition: partition(index),
             offset: 1,
