@@ -67,10 +67,10 @@ impl ApiError {
         Self::new(R::InvalidRequest, message)
     }
 
-    /// The error of a call that outlived its token. It can be repeated with a new token.
+    /// The error of a call whose token has expired. It can be repeated with a new token.
     #[must_use]
     pub fn token_expired() -> Self {
-        let message = "the token expired during the call: retry with a new token";
+        let message = "the token has expired: retry with a new token";
         Self::new(R::AuthenticationFailed, message).with(TOKEN_EXPIRED, true)
     }
 

@@ -13,6 +13,7 @@ pub struct ConsumerBuilder {
     pub(super) options: ConsumerOptions,
     pub(super) group: Option<String>,
     pub(super) filter: Option<v1::RecordFilter>,
+    pub(super) session_timeout_ms: u32,
     pub(super) subscription: Option<Subscription>,
     pub(super) assigned: Vec<(TopicPartition, Option<StartPosition>)>,
     /// The clock of the member's lease.
@@ -27,6 +28,7 @@ impl ConsumerBuilder {
             options: ConsumerOptions { client_id, ..ConsumerOptions::default() },
             group: None,
             filter: None,
+            session_timeout_ms: 0,
             subscription: None,
             assigned: Vec::new(),
             clock: ottla_host::boottime,
@@ -93,6 +95,13 @@ impl ConsumerBuilder {
     /// once the application requests more. Defaults to 1 second.
     pub fn auto_commit(mut self, every: Duration) -> Self {
         self.options.auto_commit = Some(every);
+        self
+    }
+
+    /// Sets how long the member keeps its partitions without a heartbeat, from 4 seconds to 30
+    /// minutes. Defaults to the node's, normally 10 seconds. A group's own timeout overrides it.
+    pub fn session_timeout(mut self, timeout: Duration) -> Self {
+        self.session_timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX).max(1);
         self
     }
 

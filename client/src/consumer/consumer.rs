@@ -62,7 +62,16 @@ impl ConsumerBuilder {
     /// Returns `Invalid` if the configuration is invalid. With manually assigned partitions, also
     /// fails with `NoOffset`, or if the coordinator is unreachable.
     pub async fn build(self) -> Result<Consumer, ConsumerError> {
-        let Self { client, options, group, subscription, assigned, clock, filter } = self;
+        let Self {
+            client,
+            options,
+            group,
+            subscription,
+            assigned,
+            clock,
+            filter,
+            session_timeout_ms,
+        } = self;
         options.check()?;
         let is_member = subscription.is_some();
         if is_member && group.is_none() {
@@ -83,6 +92,7 @@ impl ConsumerBuilder {
             options,
             filter,
             group: group.clone(),
+            session_timeout_ms,
             shelf: Mutex::default(),
             news: Notify::new(),
             presence: Mutex::new(Presence { waiting: 0, last: Instant::now(), absent: false }),

@@ -21,6 +21,20 @@ impl Consumer {
         self.shared.shelf.lock().position(partition)
     }
 
+    /// Returns the number of offsets from the [`position`](Self::position) in a partition to its
+    /// end, or `None` if there is no position.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the partition's leader does not respond in time.
+    pub async fn lag(&self, partition: &TopicPartition) -> Result<Option<u64>, ConsumerError> {
+        let (client, isolation) = (&self.shared.client, self.shared.options.isolation);
+        let end = client
+            .offset_seen(&partition.topic, partition.partition, StartPosition::End, isolation)
+            .await?;
+        Ok(self.position(partition).map(|position| end.saturating_sub(position)))
+    }
+
     /// Returns `true` if auto-commit is enabled.
     #[must_use]
     pub fn auto_commits(&self) -> bool {

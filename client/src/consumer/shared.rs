@@ -43,6 +43,8 @@ pub(super) struct Shared {
     pub(super) options: ConsumerOptions,
     pub(super) group: Option<Arc<str>>,
     pub(super) filter: Option<v1::RecordFilter>,
+    /// 0 selects the node's default.
+    pub(super) session_timeout_ms: u32,
     pub(super) shelf: Mutex<Shelf>,
     /// Notified when the application may get something new.
     pub(super) news: Notify,

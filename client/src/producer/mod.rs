@@ -17,6 +17,7 @@ mod parts;
 mod pipeline;
 mod queue;
 mod record;
+mod send_order;
 mod throttle;
 mod topic;
 mod transaction;
@@ -156,9 +157,9 @@ impl ProducerStats {
 ///
 /// Cloning is cheap. Clones share one buffer, per-partition ordering and streams.
 ///
-/// Records are sent in the background. Buffered records are lost when the last clone and the last
-/// [`TopicProducer`] are dropped, so call [`flush`](Self::flush) or [`shutdown`](Self::shutdown)
-/// before the application exits.
+/// Records are sent in the background. Buffered records are lost, with a warning, when the last
+/// clone and the last [`TopicProducer`] are dropped, so call [`flush`](Self::flush) or
+/// [`shutdown`](Self::shutdown) before the application exits.
 #[derive(Clone)]
 pub struct Producer {
     shared: Arc<Shared>,
@@ -176,11 +177,23 @@ struct Shared {
     context: Arc<Context>,
     /// One permit per byte of buffer.
     buffer: Arc<Semaphore>,
+    order: send_order::SendOrder,
     topics: Mutex<HashMap<String, Arc<Topic>>>,
     /// All queues, for flush and shutdown.
     queues: Mutex<Vec<Arc<PartitionQueue>>>,
     /// One task per queue. They end when the producer is dropped.
     workers: Mutex<JoinSet<()>>,
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        let outcomes = self.queues.get_mut().iter().flat_map(|queue| queue.flush());
+        let batches =
+            outcomes.map(futures::FutureExt::now_or_never).filter(Option::is_none).count();
+        if batches > 0 {
+            tracing::warn!(batches, "a producer was dropped without a flush: records may be lost");
+        }
+    }
 }
 
 impl Producer {
@@ -208,6 +221,7 @@ impl Producer {
             shared: Arc::new(Shared {
                 context,
                 buffer,
+                order: Default::default(),
                 topics: Mutex::default(),
                 queues: Mutex::default(),
                 workers: Mutex::new(JoinSet::new()),
@@ -244,7 +258,12 @@ impl Producer {
     ///
     /// Fails like [`topic`](Self::topic) and [`TopicProducer::send`].
     pub async fn send(&self, topic: &str, record: ProducerRecord) -> Result<Delivery, ClientError> {
-        self.topic(topic).await?.send(record).await
+        let known = self.shared.topics.lock().get(topic).cloned();
+        if let Some(known) = known {
+            return TopicProducer::new(self.clone(), known).send(record).await;
+        }
+        let _guard = self.shared.order.lock(topic).await;
+        self.topic(topic).await?.send_locked(record).await
     }
 
     /// Sends a record to a topic and waits for its acknowledgement. See
@@ -258,7 +277,8 @@ impl Producer {
         topic: &str,
         record: ProducerRecord,
     ) -> Result<Delivered, ClientError> {
-        self.topic(topic).await?.send_and_wait(record).await
+        let delivery = self.send(topic, record).await?;
+        self.topic(topic).await?.deliver_now(delivery).await
     }
 
     /// Sends all buffered records without waiting for `linger`, and waits until each is

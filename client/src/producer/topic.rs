@@ -109,8 +109,8 @@ impl TopicProducer {
 
     /// Queues a record, waiting for buffer space if necessary.
     ///
-    /// The returned [`Delivery`] resolves to the result of the write. Records sent sequentially to
-    /// the same partition are written in that order.
+    /// The returned [`Delivery`] resolves to the result of the write. The records of a partition are
+    /// written in the order in which these futures were first polled.
     ///
     /// # Errors
     ///
@@ -122,6 +122,22 @@ impl TopicProducer {
     ///
     /// If the future is dropped before it completes, the record is not sent.
     pub async fn send(&self, mut record: ProducerRecord) -> Result<Delivery, ClientError> {
+        let order = &self.producer.shared.order;
+        if order.is_idle() {
+            match self.try_send(record) {
+                Ok(delivery) => return Ok(delivery),
+                Err(error) => record = error.record,
+            }
+        }
+        let _guard = order.lock(&self.topic.name).await;
+        self.send_locked(record).await
+    }
+
+    /// The caller holds the topic's lock in `SendOrder`.
+    pub(super) async fn send_locked(
+        &self,
+        mut record: ProducerRecord,
+    ) -> Result<Delivery, ClientError> {
         let mut shape = self.shape();
         self.choose(&mut record, shape);
         let mut checked = self.check(&record, shape);
@@ -149,7 +165,10 @@ impl TopicProducer {
     ///
     /// If the future is dropped, the record may still be written.
     pub async fn send_and_wait(&self, record: ProducerRecord) -> Result<Delivered, ClientError> {
-        let delivery = self.send(record).await?;
+        self.deliver_now(self.send(record).await?).await
+    }
+
+    pub(super) async fn deliver_now(&self, delivery: Delivery) -> Result<Delivered, ClientError> {
         self.queue(delivery.partition()).hurry();
         delivery.await
     }

@@ -143,3 +143,15 @@ async fn an_unknown_partition_is_asked_for_once() {
     let error = topic.send(to_partition(2, "b")).await.expect_err("there is none");
     assert_eq!((error.reason_name(), asked()), ("UNKNOWN_PARTITION", before + 2));
 }
+
+#[tokio::test]
+async fn concurrent_sends_keep_their_order_while_they_wait() {
+    let cluster = Cluster::start(1, 1).await;
+    let (other, _) = topic(&cluster, options()).await;
+    let options = ProducerOptions { buffer_bytes: 20_000, ..options() };
+    let producer = Producer::new(&other.shared.context.client, options);
+    let send = |n| producer.send_and_wait(TOPIC, to_partition(0, &"x".repeat(n % 7 * 100)));
+    for (offset, result) in (0..).zip(join_all((0..500).map(send)).await) {
+        assert_eq!(result.expect("written").offset, Some(offset));
+    }
+}

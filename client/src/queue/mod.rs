@@ -38,6 +38,7 @@ pub struct WorkQueue {
     client: Client,
     start: v1::WorkStart,
     at_once: usize,
+    time_limit: Option<std::time::Duration>,
 }
 
 impl Client {
@@ -68,7 +69,7 @@ impl Client {
     #[must_use]
     pub fn queue(&self, name: impl Into<String>) -> WorkQueue {
         let start = v1::WorkStart { group: name.into(), ..Default::default() };
-        WorkQueue { client: self.clone(), start, at_once: AT_ONCE }
+        WorkQueue { client: self.clone(), start, at_once: AT_ONCE, time_limit: None }
     }
 
     /// Creates a worker with its own temporary queue, which receives the topic's new records that
@@ -129,6 +130,13 @@ impl WorkQueue {
         self
     }
 
+    /// Makes [`run`](Self::run) drop a handler that takes longer than `limit`, and fail its job.
+    #[must_use]
+    pub fn time_limit(mut self, limit: std::time::Duration) -> Self {
+        self.time_limit = Some(limit);
+        self
+    }
+
     /// Starts receiving jobs, for use in a custom processing loop.
     #[must_use]
     pub fn open(&self) -> Jobs {
@@ -142,8 +150,8 @@ impl WorkQueue {
     /// Runs `handle` on each job, processing several jobs concurrently.
     ///
     /// If the handler returns an error, the job is retried after a backoff. The error message is
-    /// recorded if the job becomes a dead letter. A handler can run for any length of time, because
-    /// the lease is renewed automatically.
+    /// recorded if the job becomes a dead letter. The lease is renewed automatically until the
+    /// handler ends or reaches its [`time_limit`](Self::time_limit).
     ///
     /// # Errors
     ///
@@ -165,12 +173,15 @@ impl WorkQueue {
                 job = jobs.next() => {
                     let Some(job) = job? else { return Ok(()) };
                     let lease = job.lease();
-                    running.push(handle(job).map(move |outcome| (lease, outcome)));
+                    let limit = self.time_limit.unwrap_or(std::time::Duration::MAX);
+                    let handled = tokio::time::timeout(limit, handle(job));
+                    running.push(handled.map(move |outcome| (lease, outcome)));
                 }
                 Some((lease, outcome)) = running.next() => {
                     let told = match outcome {
-                        Ok(()) => lease.accept(),
-                        Err(error) => lease.fail(&error.to_string()),
+                        Ok(Ok(())) => lease.accept(),
+                        Ok(Err(error)) => lease.fail(&error.to_string()),
+                        Err(_) => lease.fail("the handler exceeded its time limit"),
                     };
                     // The next job need not wait for the answer.
                     drop(told);

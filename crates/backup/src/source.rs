@@ -62,6 +62,7 @@ impl Log for Source<'_> {
             format: v1::PayloadFormat::RecordBatches.into(),
             allow_follower: false,
             isolation: isolation.into(),
+            max_decoded_bytes: 0,
             filter: None,
         };
         let place = || format!("{}-{} at offset {offset}", request.topic, request.partition);

@@ -119,6 +119,11 @@ impl RequestContext {
         self.connection.as_ref().is_some_and(|it| it.response_memory.is_exhausted())
     }
 
+    /// Whether the node has closed the client's connection, for its silence or at a limit.
+    pub fn was_disconnected(&self) -> bool {
+        self.connection.as_ref().is_some_and(|it| it.was_closed_by_node())
+    }
+
     pub(crate) fn connected_at(&self) -> Option<Instant> {
         self.connection.as_ref().map(|connection| connection.accepted_at)
     }

@@ -98,7 +98,9 @@ pub fn serve(
     Box::pin(async move {
         let incoming = listener.map_ok(|stream| {
             let connection = Arc::clone(stream.connection());
-            CoalescingWriter::new(KeepAliveStream::server(stream, KEEP_ALIVE), connection)
+            let stream = KeepAliveStream::server(stream, KEEP_ALIVE)
+                .report_timeout(Arc::clone(&connection.timed_out));
+            CoalescingWriter::new(stream, connection)
         });
         let metrics = Arc::clone(broker.metrics());
         Server::builder()

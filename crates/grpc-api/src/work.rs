@@ -79,11 +79,11 @@ pub(crate) fn serve(
                 let _gone = responses.send(Err(status)).await;
             }
         };
-        // If this node stops or the token expired, the worker keeps its jobs for its next stream.
+        // If this node ended the stream, the worker may still run its jobs, and keeps their leases.
         let leave = async {
             match stop.is_cancelled() {
                 true => _ = timeout(LEAVE_TIMEOUT, Box::pin(worker.leave(true))).await,
-                false => worker.leave(expired.is_some()).await,
+                false => worker.leave(expired.is_some() || context.was_disconnected()).await,
             }
         };
         // A client that does not read must not delay the release of its jobs.

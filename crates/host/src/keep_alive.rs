@@ -7,6 +7,8 @@
 use bytes::{Buf as _, BytesMut};
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -63,6 +65,7 @@ pub struct KeepAliveStream<S> {
     unanswered: Option<(usize, Instant)>,
     /// The unwritten part of a beacon, until it is flushed.
     beacon: Option<&'static [u8]>,
+    timed_out: Option<Arc<AtomicBool>>,
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> KeepAliveStream<S> {
@@ -80,12 +83,19 @@ impl<S: AsyncRead + AsyncWrite + Unpin> KeepAliveStream<S> {
             is_flushed: None,
             unanswered: None,
             beacon: None,
+            timed_out: None,
         }
     }
 
     /// Also sends signs of life during a slow upload, which delays the client's pings.
     pub fn server(stream: S, options: KeepAlive) -> Self {
         Self { is_server: true, ..Self::client(stream, options) }
+    }
+
+    /// Sets `flag` before the connection fails for the peer's silence.
+    #[must_use]
+    pub fn report_timeout(self, flag: Arc<AtomicBool>) -> Self {
+        Self { timed_out: Some(flag), ..self }
     }
 
     fn add_backlog(&mut self, bytes: usize, now: Instant) {
@@ -153,6 +163,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> KeepAliveStream<S> {
             let _pending = Pin::new(&mut self.stream).poll_read(context, &mut buffer)?;
         }
         if buffer.filled().is_empty() {
+            self.timed_out.iter().for_each(|flag| flag.store(true, Ordering::SeqCst));
             return Err(io::Error::new(io::ErrorKind::TimedOut, "the peer is unresponsive"));
         }
         self.read_ahead.extend_from_slice(buffer.filled());

@@ -275,6 +275,7 @@ fn heartbeat(
             -2 => Some(Departure::Pause(true)),
             _ => None,
         },
+        session_timeout_ms: 0,
         sequence: 0,
     }
 }

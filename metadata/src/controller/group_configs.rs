@@ -11,9 +11,6 @@ use std::ops::RangeInclusive;
 /// Groups with options. Each takes at most about 300 bytes in the image.
 const MAX_GROUP_CONFIGS: usize = 10_000;
 
-/// As for `group_session_timeout_ms`: at least twice the coordinator's lease.
-const SESSION_TIMEOUTS_MS: RangeInclusive<u32> = 4_000..=1_800_000;
-
 const HEARTBEAT_INTERVALS_MS: RangeInclusive<u32> = 100..=60_000;
 
 /// Sets and deletes options. No record is written if nothing changes.
@@ -48,7 +45,7 @@ pub(super) fn alter(draft: &mut Draft, request: &AlterGroupConfig) -> Result<Rep
 fn check(config: GroupConfig) -> Result<(), String> {
     let (session, interval) = (GroupConfig::SESSION_TIMEOUT, GroupConfig::HEARTBEAT_INTERVAL);
     for (name, value, range) in [
-        (session, config.session_timeout_ms, SESSION_TIMEOUTS_MS),
+        (session, config.session_timeout_ms, GroupConfig::SESSION_TIMEOUTS_MS),
         (interval, config.heartbeat_interval_ms, HEARTBEAT_INTERVALS_MS),
     ] {
         if let Some(value) = value.filter(|value| !range.contains(value)) {

@@ -15,6 +15,9 @@ impl GroupConfig {
     /// Kafka's name of [`Self::session_timeout_ms`].
     pub const SESSION_TIMEOUT: &'static str = "consumer.session.timeout.ms";
 
+    /// As for `group_session_timeout_ms`: at least twice the coordinator's lease.
+    pub const SESSION_TIMEOUTS_MS: std::ops::RangeInclusive<u32> = 4_000..=1_800_000;
+
     /// Kafka's name of [`Self::heartbeat_interval_ms`].
     pub const HEARTBEAT_INTERVAL: &'static str = "consumer.heartbeat.interval.ms";
 }

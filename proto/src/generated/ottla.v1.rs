@@ -5170,6 +5170,10 @@ pub struct HeartbeatRequest {
     /// partitions. 0 disables the check.
     #[prost(uint64, tag = "13")]
     pub sequence: u64,
+    /// The member's session timeout, from 4,000 to 1,800,000 ms; 0 means the node's. Send it with
+    /// every request. The group's `consumer.session.timeout.ms` overrides it.
+    #[prost(uint32, tag = "14")]
+    pub session_timeout_ms: u32,
     #[prost(oneof = "heartbeat_request::Departure", tags = "4, 5")]
     pub departure: ::core::option::Option<heartbeat_request::Departure>,
 }
@@ -8114,6 +8118,10 @@ pub struct ProduceRequest {
     /// Required in a transaction. A `record_batch` carries its own.
     #[prost(message, optional, tag = "9")]
     pub producer: ::core::option::Option<ProducerPlace>,
+    /// Optional, 16 bytes. If the topic was re-created with another ID, the write fails with
+    /// `UNKNOWN_TOPIC`.
+    #[prost(bytes = "bytes", tag = "10")]
+    pub topic_id: ::prost::bytes::Bytes,
     #[prost(oneof = "produce_request::Payload", tags = "5, 6")]
     pub payload: ::core::option::Option<produce_request::Payload>,
 }
@@ -8199,7 +8207,8 @@ pub struct FetchRequest {
     /// maximum is 8 MiB.
     #[prost(uint32, tag = "4")]
     pub max_bytes: u32,
-    /// How long to wait for the first record, in milliseconds. 0 returns immediately.
+    /// How long to wait for the first record, in milliseconds; at most five minutes. 0 returns
+    /// immediately.
     #[prost(uint32, tag = "5")]
     pub max_wait_ms: u32,
     #[prost(enumeration = "PayloadFormat", tag = "6")]
@@ -8218,6 +8227,10 @@ pub struct FetchRequest {
     /// `next_offset` advances even if nothing matches.
     #[prost(message, optional, tag = "10")]
     pub filter: ::core::option::Option<RecordFilter>,
+    /// Limits the size of `records` after decompression, counting 96 extra bytes for each record. The
+    /// response may end within a batch, but has at least one record. 0 means no further limit.
+    #[prost(uint32, tag = "11")]
+    pub max_decoded_bytes: u32,
 }
 /// The producer's transactional batches between these offsets were aborted.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

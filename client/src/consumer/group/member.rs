@@ -301,6 +301,7 @@ impl MemberTask {
             client_id: options.client_id.clone(),
             departure,
             sequence: self.sequence,
+            session_timeout_ms: self.shared.session_timeout_ms,
         }
     }
 }

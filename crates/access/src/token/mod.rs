@@ -61,6 +61,8 @@ pub enum Refused {
     /// The provider may have a key by now that it did not have when its keys were read.
     #[error("no key of the identity provider matches the token")]
     UnknownKey,
+    #[error("the token has expired")]
+    Expired,
     #[error("the token was rejected: {0}")]
     Wrong(String),
 }
@@ -174,7 +176,7 @@ fn holder(
     let time = |claim: &str| claims.get(claim).map(|time| time.as_f64().ok_or(()));
     let ends = match time("exp") {
         Some(Ok(ends)) if ends > now => ends,
-        Some(Ok(_)) => return refuse("it has expired".to_owned()),
+        Some(Ok(_)) => return Err(Refused::Expired),
         _ => return refuse("`exp` is not a timestamp".to_owned()),
     };
     match time("nbf") {

@@ -64,6 +64,9 @@ impl Tokens {
             (holder, key.unwrap_or_default())
         };
         checked.map(with_key).map_err(|error| {
+            if error == Refused::Expired {
+                return ApiError::token_expired();
+            }
             if self.cache.lock().keys.is_some() {
                 return ApiError::new(ErrorReason::AuthenticationFailed, error.to_string());
             }

@@ -7,7 +7,7 @@ use crate::auth::{Authorizer, Session};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use tokio::time::Instant;
 
 /// Limits of a port.
@@ -48,6 +48,8 @@ pub struct Connection {
     switch: Arc<CloseSwitch>,
     requests: AtomicUsize,
     session: Arc<Session>,
+    /// Set if the node closes the connection because the client is silent.
+    pub timed_out: Arc<AtomicBool>,
     /// The budget for received bytes.
     pub incoming: Budget,
     /// The budget for bytes to send.
@@ -136,6 +138,7 @@ impl Connections {
             switch,
             requests: AtomicUsize::new(0),
             session: Arc::new(session),
+            timed_out: Arc::default(),
             incoming: Budget::new(self.limits.bytes),
             outgoing: Budget::new(self.limits.bytes),
             large: LargeBudgets::new(self.limits.bytes),
@@ -148,6 +151,11 @@ impl Connections {
 impl Connection {
     pub fn session(&self) -> &Arc<Session> {
         &self.session
+    }
+
+    /// Whether the node ended the connection, so that the client may still be running.
+    pub(crate) fn was_closed_by_node(&self) -> bool {
+        self.timed_out.load(Relaxed) || self.switch.is_closed.load(Relaxed)
     }
 
     /// Records that data was received.

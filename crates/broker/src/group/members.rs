@@ -7,6 +7,7 @@ use crate::{NodeInfo, internal_topics};
 use ottla_coordinator::Coordinator as _;
 use ottla_coordinator::group::consumer::{GroupOptions, Heartbeat};
 use ottla_coordinator::transaction::TransactionCoordinator;
+use ottla_metadata::records::{FeatureLevel, GroupConfig};
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, LeaderEpoch, TRANSACTIONS_TOPIC};
 use std::sync::Arc;
@@ -58,6 +59,7 @@ impl Operation for ConsumerHeartbeat {
             (groups.options(), call.broker.metadata.image().group_config(&self.request.group));
         let session_ms = config
             .session_timeout_ms
+            .or(requested_session_ms(call, &self.request)?)
             .unwrap_or_else(|| default_session_ms(options, self.default_session_ms));
         let heartbeat = Heartbeat {
             session_timeout_ms: (session_ms != options.session_timeout_ms).then_some(session_ms),
@@ -85,6 +87,25 @@ impl Operation for ConsumerHeartbeat {
             session_timeout_ms: lease_ms,
         })
     }
+}
+
+fn requested_session_ms(
+    call: Call<'_>,
+    request: &v1::HeartbeatRequest,
+) -> Result<Option<u32>, ApiError> {
+    let (ms, range) = (request.session_timeout_ms, GroupConfig::SESSION_TIMEOUTS_MS);
+    if ms == 0 {
+        return Ok(None);
+    }
+    if !range.contains(&ms) {
+        let (min, max) = range.into_inner();
+        return Err(ApiError::invalid(format!(
+            "the session timeout must be {min} to {max} ms, got {ms}"
+        )));
+    }
+    // The next coordinator must know how long the member's lease lasts.
+    call.broker.metadata.image().require_level(FeatureLevel::CLASSIC_GROUPS)?;
+    Ok(Some(ms))
 }
 
 /// Returns the session timeout in a group without its own: the node's if the operator changed it,

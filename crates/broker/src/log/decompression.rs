@@ -47,7 +47,7 @@ impl Decompression {
         &self,
         (batches, aborted): (Bytes, Vec<AbortedTxn>),
         from: Offset,
-        limit: u64,
+        limit: payload::DecodeLimits,
     ) -> Result<(Vec<v1::ConsumedRecord>, Offset), ApiError> {
         if !payload::is_compressed(&batches) {
             return payload::records(&batches, &aborted, from, limit);

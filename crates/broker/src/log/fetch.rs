@@ -25,11 +25,22 @@ const BUDGET_BACKOFF: Duration = Duration::from_millis(100);
 pub struct Selection {
     format: Format,
     filter: Option<Arc<Filter>>,
+    max_decoded_bytes: usize,
 }
 
 impl Selection {
     pub fn new(format: Format, filter: Option<&v1::RecordFilter>) -> Result<Self, ApiError> {
-        Ok(Self { format, filter: filter.map(Filter::parse).transpose()?.map(Arc::new) })
+        Ok(Self {
+            format,
+            filter: filter.map(Filter::parse).transpose()?.map(Arc::new),
+            max_decoded_bytes: usize::MAX,
+        })
+    }
+
+    /// Limits the size of decoded records, unless `bytes` is 0.
+    #[must_use]
+    pub fn with_max_decoded_bytes(self, bytes: u32) -> Self {
+        if bytes == 0 { self } else { Self { max_decoded_bytes: bytes as usize, ..self } }
     }
 }
 
@@ -184,7 +195,7 @@ async fn read_once(
             let decoded = broker.partitions.decompression.records(
                 (batches, aborted),
                 params.offset,
-                max_records,
+                payload::DecodeLimits { records: max_records, bytes: selection.max_decoded_bytes },
             );
             let (records, next) = decoded.await?;
             let (count, set) = (records.len() as u64, v1::ConsumedRecordSet { records });

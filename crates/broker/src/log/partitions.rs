@@ -156,6 +156,14 @@ impl Partitions {
 
     fn check_topic(&self, topic: &str, expected: Option<TopicId>) -> Result<(), ApiError> {
         self.metadata.image().check_restored(topic)?;
+        self.check_topic_id(topic, expected)
+    }
+
+    pub(super) fn check_topic_id(
+        &self,
+        topic: &str,
+        expected: Option<TopicId>,
+    ) -> Result<(), ApiError> {
         let Some(expected) = expected else { return Ok(()) };
         // The partition lookup reports an unknown topic.
         match self.replicas.images().borrow().topic_by_name(topic) {
@@ -287,8 +295,10 @@ impl Partitions {
     pub(crate) async fn records(&self, params: FetchParams) -> Result<Records, ApiError> {
         let Fetched { batches, aborted, log_start, high_watermark, .. } =
             self.fetch(&params, async { Ok(()) }).await?;
-        let (records, next) =
-            self.decompression.records((batches, aborted), params.offset, u64::MAX).await?;
+        let (records, next) = self
+            .decompression
+            .records((batches, aborted), params.offset, payload::DecodeLimits::NONE)
+            .await?;
         Ok(Records { records, next, log_start, high_watermark })
     }
 

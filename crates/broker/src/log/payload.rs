@@ -125,19 +125,34 @@ pub(crate) fn format_error(error: FormatError) -> ApiError {
 /// Decompressed records can be a thousand times the size of their batch.
 const MAX_DECODED_BYTES: usize = MAX_FETCH_BYTES;
 
+/// What a decoded record is assumed to take in a client, in addition to its contents.
+const RECORD_OVERHEAD_BYTES: usize = 96;
+
+/// A client's own limits on decoded records.
+#[derive(Clone, Copy)]
+pub(crate) struct DecodeLimits {
+    pub(crate) records: u64,
+    /// Includes the overhead of each record. The first record may exceed it.
+    pub(crate) bytes: usize,
+}
+
+impl DecodeLimits {
+    pub(crate) const NONE: Self = Self { records: u64::MAX, bytes: usize::MAX };
+}
+
 /// Whether any batch must be decompressed to read its records.
 pub(crate) fn is_compressed(batches: &Bytes) -> bool {
     let has_codec = |header: &BatchHeader| header.compression() != Ok(Compression::None);
     format::batch_headers(batches).flatten().any(|(header, _)| has_codec(&header))
 }
 
-/// Decodes up to `limit` records starting at `from`, as far as they fit a response, and skips
+/// Decodes records starting at `from`, as far as they fit `limit` and a response, and skips
 /// aborted transactions. Also returns the next offset to read.
 pub(crate) fn records(
     batches: &Bytes,
     aborted: &[AbortedTxn],
     from: u64,
-    limit: u64,
+    limit: DecodeLimits,
 ) -> Result<(Vec<v1::ConsumedRecord>, u64), ApiError> {
     let mut records = Vec::new();
     let mut next = from;
@@ -156,8 +171,9 @@ pub(crate) fn records(
                 continue;
             }
             bytes += length(&record);
-            let is_full = bytes > MAX_DECODED_BYTES && !records.is_empty();
-            if records.len() as u64 == limit || is_full {
+            let overhead = RECORD_OVERHEAD_BYTES * (records.len() + 1);
+            let is_full = bytes > MAX_DECODED_BYTES || bytes + overhead > limit.bytes;
+            if records.len() as u64 == limit.records || is_full && !records.is_empty() {
                 return Ok((records, next));
             }
             next = record.offset + 1;

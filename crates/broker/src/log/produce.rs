@@ -10,7 +10,7 @@ use futures::FutureExt as _;
 use ottla_commitlog::format::{Conditions, FormatError, STANDARD_INFLATED_BYTES, ValidBatch};
 use ottla_metadata::records::FeatureLevel;
 use ottla_proto::v1::{self, ErrorReason};
-use ottla_proto::{AUDIT_TOPIC, ApiError, Leader};
+use ottla_proto::{AUDIT_TOPIC, ApiError, Leader, TopicId};
 use ottla_replication::{Acks, ProduceOptions, ProduceTicket};
 use ottla_trace::{Side, Span};
 use std::sync::Arc;
@@ -64,6 +64,7 @@ impl Produce {
     ) -> Result<PendingAppend, ApiError> {
         let v1::ProduceRequest {
             topic,
+            topic_id,
             partition,
             acks,
             payload,
@@ -91,6 +92,10 @@ impl Produce {
             }
             return Err(discarded.error(&broker.catalog(), &topic));
         }
+        let expected_id = TopicId::from_wire(&topic_id);
+        if expected_id.is_none() && !topic_id.is_empty() {
+            return Err(ApiError::invalid("a topic ID has 16 bytes"));
+        }
         let is_transactional = !transactional_id.is_empty();
         let batch = payload::batch(payload, producer, is_transactional, broker.now_ms())?;
         let throttle = context.quota.charge(Quota::ProducerBytes, batch.len());
@@ -100,6 +105,7 @@ impl Produce {
             ProduceOptions { acks, deadline, leader_epoch: None, trace_parent: span.traceparent() };
         let queued = async {
             broker.check_not_stale()?;
+            broker.partitions.check_topic_id(&topic, expected_id)?;
             check_size(broker, &topic, &batch)?;
             if broker.shares.full.has_any() {
                 Box::pin(broker.shares.full.check(broker, context, &topic, &batch)).await?;

@@ -52,7 +52,9 @@ impl v1::log_service_server::LogService for Api {
     }
 
     async fn fetch(&self, request: Request<v1::FetchRequest>) -> Reply<v1::FetchResponse> {
-        let deadline = deadline::of(request.metadata(), 0);
+        let default_ms = deadline::DEFAULT_TIMEOUT.as_millis() as u32;
+        let deadline =
+            deadline::of(request.metadata(), request.get_ref().max_wait_ms.max(default_ms));
         let result = self.run_until(deadline, request, |request| fetch(request, deadline)).await;
         let result =
             result.inspect_err(|error| self.broker.metrics().failed(RequestKind::Fetch, error))?;
@@ -130,7 +132,8 @@ fn fetch(request: v1::FetchRequest, deadline: Instant) -> Result<Fetch, ApiError
         from: read_from(request.allow_follower),
         isolation: isolation(request.isolation)?,
     };
-    Ok(Fetch(params, Selection::new(Format::of(request.format)?, request.filter.as_ref())?))
+    let selection = Selection::new(Format::of(request.format)?, request.filter.as_ref())?;
+    Ok(Fetch(params, selection.with_max_decoded_bytes(request.max_decoded_bytes)))
 }
 
 fn list_offset(request: v1::ListOffsetsRequest) -> Result<ListOffset, ApiError> {

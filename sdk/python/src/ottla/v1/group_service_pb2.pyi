@@ -56,7 +56,7 @@ class Subscription(_message.Message):
     def __init__(self, topics: _Optional[_Iterable[str]] = ..., pattern: _Optional[str] = ...) -> None: ...
 
 class HeartbeatRequest(_message.Message):
-    __slots__ = ("group", "member_id", "member_epoch", "leave", "pause", "instance_id", "rack", "rebalance_timeout_ms", "subscription", "assignor", "owned", "client_id", "sequence")
+    __slots__ = ("group", "member_id", "member_epoch", "leave", "pause", "instance_id", "rack", "rebalance_timeout_ms", "subscription", "assignor", "owned", "client_id", "sequence", "session_timeout_ms")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_EPOCH_FIELD_NUMBER: _ClassVar[int]
@@ -70,6 +70,7 @@ class HeartbeatRequest(_message.Message):
     OWNED_FIELD_NUMBER: _ClassVar[int]
     CLIENT_ID_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
+    SESSION_TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     group: str
     member_id: str
     member_epoch: int
@@ -83,7 +84,8 @@ class HeartbeatRequest(_message.Message):
     owned: OwnedPartitions
     client_id: str
     sequence: int
-    def __init__(self, group: _Optional[str] = ..., member_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., leave: bool = ..., pause: bool = ..., instance_id: _Optional[str] = ..., rack: _Optional[str] = ..., rebalance_timeout_ms: _Optional[int] = ..., subscription: _Optional[_Union[Subscription, _Mapping]] = ..., assignor: _Optional[str] = ..., owned: _Optional[_Union[OwnedPartitions, _Mapping]] = ..., client_id: _Optional[str] = ..., sequence: _Optional[int] = ...) -> None: ...
+    session_timeout_ms: int
+    def __init__(self, group: _Optional[str] = ..., member_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., leave: bool = ..., pause: bool = ..., instance_id: _Optional[str] = ..., rack: _Optional[str] = ..., rebalance_timeout_ms: _Optional[int] = ..., subscription: _Optional[_Union[Subscription, _Mapping]] = ..., assignor: _Optional[str] = ..., owned: _Optional[_Union[OwnedPartitions, _Mapping]] = ..., client_id: _Optional[str] = ..., sequence: _Optional[int] = ..., session_timeout_ms: _Optional[int] = ...) -> None: ...
 
 class OwnedPartitions(_message.Message):
     __slots__ = ("topics",)

@@ -43,7 +43,7 @@ OFFSET_POSITION_TIMESTAMP: OffsetPosition
 OFFSET_POSITION_OFFSET: OffsetPosition
 
 class ProduceRequest(_message.Message):
-    __slots__ = ("topic", "partition", "acks", "timeout_ms", "records", "record_batch", "trace_parent", "transactional_id", "producer")
+    __slots__ = ("topic", "partition", "acks", "timeout_ms", "records", "record_batch", "trace_parent", "transactional_id", "producer", "topic_id")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     ACKS_FIELD_NUMBER: _ClassVar[int]
@@ -53,6 +53,7 @@ class ProduceRequest(_message.Message):
     TRACE_PARENT_FIELD_NUMBER: _ClassVar[int]
     TRANSACTIONAL_ID_FIELD_NUMBER: _ClassVar[int]
     PRODUCER_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     acks: Acks
@@ -62,7 +63,8 @@ class ProduceRequest(_message.Message):
     trace_parent: str
     transactional_id: str
     producer: ProducerPlace
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., acks: _Optional[_Union[Acks, str]] = ..., timeout_ms: _Optional[int] = ..., records: _Optional[_Union[_types_pb2.RecordSet, _Mapping]] = ..., record_batch: _Optional[bytes] = ..., trace_parent: _Optional[str] = ..., transactional_id: _Optional[str] = ..., producer: _Optional[_Union[ProducerPlace, _Mapping]] = ...) -> None: ...
+    topic_id: bytes
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., acks: _Optional[_Union[Acks, str]] = ..., timeout_ms: _Optional[int] = ..., records: _Optional[_Union[_types_pb2.RecordSet, _Mapping]] = ..., record_batch: _Optional[bytes] = ..., trace_parent: _Optional[str] = ..., transactional_id: _Optional[str] = ..., producer: _Optional[_Union[ProducerPlace, _Mapping]] = ..., topic_id: _Optional[bytes] = ...) -> None: ...
 
 class ProducerPlace(_message.Message):
     __slots__ = ("producer_id", "producer_epoch", "base_sequence")
@@ -111,7 +113,7 @@ class ProduceStreamResponse(_message.Message):
     def __init__(self, correlation_id: _Optional[int] = ..., response: _Optional[_Union[ProduceResponse, _Mapping]] = ..., error: _Optional[_Union[_error_pb2.Error, _Mapping]] = ...) -> None: ...
 
 class FetchRequest(_message.Message):
-    __slots__ = ("topic", "partition", "offset", "max_bytes", "max_wait_ms", "format", "allow_follower", "topic_id", "isolation", "filter")
+    __slots__ = ("topic", "partition", "offset", "max_bytes", "max_wait_ms", "format", "allow_follower", "topic_id", "isolation", "filter", "max_decoded_bytes")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -122,6 +124,7 @@ class FetchRequest(_message.Message):
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     ISOLATION_FIELD_NUMBER: _ClassVar[int]
     FILTER_FIELD_NUMBER: _ClassVar[int]
+    MAX_DECODED_BYTES_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     offset: int
@@ -132,7 +135,8 @@ class FetchRequest(_message.Message):
     topic_id: bytes
     isolation: IsolationLevel
     filter: _types_pb2.RecordFilter
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., max_bytes: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., format: _Optional[_Union[_types_pb2.PayloadFormat, str]] = ..., allow_follower: bool = ..., topic_id: _Optional[bytes] = ..., isolation: _Optional[_Union[IsolationLevel, str]] = ..., filter: _Optional[_Union[_types_pb2.RecordFilter, _Mapping]] = ...) -> None: ...
+    max_decoded_bytes: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., max_bytes: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., format: _Optional[_Union[_types_pb2.PayloadFormat, str]] = ..., allow_follower: bool = ..., topic_id: _Optional[bytes] = ..., isolation: _Optional[_Union[IsolationLevel, str]] = ..., filter: _Optional[_Union[_types_pb2.RecordFilter, _Mapping]] = ..., max_decoded_bytes: _Optional[int] = ...) -> None: ...
 
 class AbortedTransaction(_message.Message):
     __slots__ = ("producer_id", "first_offset", "last_offset")
