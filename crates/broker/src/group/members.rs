@@ -104,8 +104,7 @@ fn requested_session_ms(
         )));
     }
     // The next coordinator must know how long the member's lease lasts.
-    call.broker.metadata.image().require_level(FeatureLevel::CLASSIC_GROUPS)?;
-    Ok(Some(ms))
+    Ok((call.broker.metadata.image().feature_level >= FeatureLevel::CLASSIC_GROUPS).then_some(ms))
 }
 
 /// Returns the session timeout in a group without its own: the node's if the operator changed it,
