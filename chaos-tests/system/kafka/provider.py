@@ -16,9 +16,9 @@ key = rsa.generate_private_key(public_exponent=65537, key_size=2048)
 public = json.loads(jwt.algorithms.RSAAlgorithm.to_jwk(key.public_key()))
 
 
-def token(user: str) -> str:
+def token(user: str, seconds: int = 600) -> str:
     now = int(time.time())
-    claims = {"sub": user, "aud": AUDIENCE, "iat": now, "exp": now + 600}
+    claims = {"sub": user, "aud": AUDIENCE, "iat": now, "exp": now + seconds}
     return str(jwt.encode(claims, key, algorithm="RS256", headers={"kid": "first"}))
 
 

@@ -12,7 +12,7 @@ import pytest
 from ottla_testing import Cluster, ClusterError
 
 from system.harness.dev import DevCluster
-from system.harness.ports import port_of
+from system.harness.ports import port_of, reserve_ports
 from system.harness.process import LineProcess, run, stop
 from system.harness.tools import BUILD_TIMEOUT, ROOT, binary
 from system.harness.wait import wait_until
@@ -61,7 +61,12 @@ def test_the_fixture_runs_in_parallel(tmp_path):
     python = install("python-testing", tmp_path, ["pytest-xdist"])
     for name in "ab":
         (tmp_path / f"test_{name}.py").write_text(*blocks("python-testing", "python"))
-    assert "2 passed" in run(python, "-m", "pytest", "-n2", cwd=tmp_path, env={}).stdout
+    (tmp_path / "test_module.py").write_text(
+        "import ottla\nclient = ottla.Client()\n"
+        "def test_first(ottla_cluster): client.create_topic('new')\ntest_second = test_first"
+    )
+    env = {"OTTLA_BOOTSTRAP": f"127.0.0.1:{reserve_ports(1)[0]}"}
+    assert "4 passed" in run(python, "-m", "pytest", "-n2", cwd=tmp_path, env=env).stdout
 
 
 @pytest.mark.quick

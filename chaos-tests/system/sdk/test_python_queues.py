@@ -119,3 +119,39 @@ def test_a_lease_moves_with_its_worker(stack):
         with cluster.freeze(node):
             job.accept()
         assert (job.text(), job.deliveries) == (str(node), 1)
+
+
+@pytest.mark.quick
+def test_a_job_has_a_delay_a_priority_and_an_id(client, topic):
+    client.configure_queue(topic, topic, priorities=True, repeat_window_ms=600_000)
+    with client.producer(linger=TIMEOUT) as producer:
+        producer.send(topic, "later", delay=3_600)
+        for text in "once", "twice":
+            producer.send(topic, text, job_id="same")
+        producer.send(topic, "urgent", priority=9)
+        producer.send(topic, "last")
+    worker = client.worker(topic)
+    assert [worker.take().text() for _ in range(3)] == ["urgent", "once", "last"]
+
+
+@pytest.mark.quick
+def test_a_hung_handler_loses_its_job_at_the_time_limit(node, client, topic, stack):
+    client.configure_queue(topic, topic, first_pause_ms=0)
+    client.send(topic, "job")
+    worker, jobs, never = client.worker(topic), [], threading.Event()
+    stack.callback(never.set)
+    worker.run(lambda job: (jobs.append(job), worker.stop(), never.wait()), time_limit=0.5)
+
+    async def main():
+        async def hang(job):
+            jobs.append(job)
+            second.stop()
+            await asyncio.Event().wait()
+
+        async with ottla.AsyncClient(node.bootstrap) as own:
+            second = own.worker(topic)
+            await second.run(hang, time_limit=0.01)
+
+    asyncio.run(main())
+    assert [it.is_lost for it in jobs] == [True, True]
+    assert client.worker(topic).take().deliveries == 3

@@ -130,7 +130,7 @@ def test_only_processed_records_are_committed(client, topic):
     with contextlib.closing(client.consumer(topic, group=topic)) as consumer:
         assert consumer.poll()[0].text() == "b"
     with client.consumer(topic, group=topic) as consumer:
-        assert texts(consumer, 1) == ["b"]
+        assert texts(consumer, 2) == ["b", "c"]
     with client.consumer(topic, group=topic, auto_commit=False) as consumer:
         assert texts(consumer, 1) == ["c"]
         consumer.commit()
@@ -156,6 +156,7 @@ def test_deleted_records_are_skipped_only_on_request(node, client, topic):
     client.send(topic, "a")
     with client.consumer(topic, group=topic) as consumer:
         consumer.poll()
+        consumer.commit()
     latest = client.consumer(topic, start="latest")
     assert latest.poll(0) == []
     for text in "bc":

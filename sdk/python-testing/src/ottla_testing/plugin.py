@@ -1,6 +1,7 @@
 """The pytest fixture `ottla_cluster`, and its marker."""
 
 import os
+import sys
 from collections.abc import Iterator
 
 import pytest
@@ -17,6 +18,12 @@ def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "ottla(nodes, secure, options): configures ottla_cluster")
 
 
+def _reconnect_clients() -> None:
+    """A client that a module created on import would otherwise use the developer's own cluster."""
+    if reload := getattr(sys.modules.get("ottla"), "reload_environment", None):
+        reload()
+
+
 @pytest.fixture
 def ottla_cluster(
     request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
@@ -29,7 +36,10 @@ def ottla_cluster(
             monkeypatch.delenv(name)
         for name, value in cluster.env.items():
             monkeypatch.setenv(name, value)
+        _reconnect_clients()
         yield cluster
+        # While the cluster still runs, so that consumers can leave and producers can flush.
+        _reconnect_clients()
         if request.session.testsfailed > failures:
             for number, node in cluster.nodes.items():
                 lines = node.log.read_text(errors="replace").splitlines()

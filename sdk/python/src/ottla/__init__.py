@@ -3,7 +3,8 @@
 from ._admin import QueueOptions
 from ._asyncio import AsyncClient, AsyncConsumer, AsyncJob, AsyncProducer, AsyncWorker
 from ._asyncio_keys import AsyncKeyedTopic
-from ._batch import Delivery
+from ._base import reload_environment
+from ._delivery import Delivery, SendOptions
 from ._errors import (
     AccessDeniedError,
     AlreadyExistsError,
@@ -21,7 +22,9 @@ from ._errors import (
     RecordTooLargeError,
     UnavailableError,
 )
+from ._job import Postpone, Reject
 from ._partitioner import partition_for_key
+from ._serializers import JsonSerializer, PydanticSerializer, Serializer
 from ._sync import Client, Consumer, Job, Producer, Worker
 from ._sync_keys import KeyedTopic
 from ._transport import Credentials
@@ -35,7 +38,6 @@ from ._types import (
     Record,
     TopicPartition,
 )
-from ._worker import Postpone, Reject
 
 __all__ = [
     "AccessDeniedError",
@@ -61,6 +63,7 @@ __all__ = [
     "Headers",
     "InvalidRequestError",
     "Job",
+    "JsonSerializer",
     "KeyedTopic",
     "LeaseLostError",
     "NotFoundError",
@@ -71,12 +74,16 @@ __all__ = [
     "Postpone",
     "Producer",
     "ProducerRecord",
+    "PydanticSerializer",
     "QueueOptions",
     "Record",
     "RecordTooLargeError",
     "Reject",
+    "SendOptions",
+    "Serializer",
     "TopicPartition",
     "UnavailableError",
     "Worker",
     "partition_for_key",
+    "reload_environment",
 ]

@@ -4,9 +4,9 @@ import asyncio
 import os
 import secrets
 from collections.abc import Iterable, Mapping
-from time import monotonic
 from typing import Any, Literal, TypedDict, Unpack
 
+from ._clock import monotonic
 from ._cluster import Cluster, address_of, backoff
 from ._errors import AlreadyExistsError, DeadlineExceededError, NotFoundError, OttlaError
 from ._transport import M

@@ -4,15 +4,15 @@ import asyncio
 import functools
 import inspect
 import math
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
+from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
-from time import monotonic
-from typing import Any, Concatenate, Self
+from typing import Any, Concatenate, Self, Unpack, overload
 
 from ._admin import Admin
 from ._asyncio_keys import AsyncKeyedTopic
 from ._base import (
     POLL_STEP,
+    RECORDS_PER_STEP,
     BaseClient,
     BaseConsumer,
     BaseProducer,
@@ -22,15 +22,24 @@ from ._base import (
     P,
     T,
     factory,
-    stop_on_signals,
 )
-from ._batch import Delivery
+from ._clock import monotonic
 from ._consumer import ConsumerCore
+from ._delivery import Delivery, PendingRecord, SendOptions
+from ._handlers import ProcessRunner
+from ._job import BaseJob
 from ._keys import KeysCore
 from ._producer import ProducerCore
-from ._types import Data, Headers, Position, Record, require_positive
-from ._worker import MIN_TAKE_TIMEOUT, BaseJob, WorkerCore
+from ._runtime import result_in_time
+from ._serializers import Serializer
+from ._signals import stop_on_signals
+from ._sync import Worker
+from ._types import Data, Position, Record, require_positive
+from ._worker import MIN_TAKE_TIMEOUT, WorkerCore
 from .v1.share_service_pb2 import VERDICT_ACCEPT, VERDICT_REJECT, VERDICT_RELEASE, VERDICT_RETURN
+
+# Seconds after which a loop over buffered records lets other tasks run.
+MAX_BUSY_TIME = 0.005
 
 
 class _Resource:
@@ -52,16 +61,17 @@ class _Resource:
         await self._close(error is None)
 
     async def _close(self, is_clean: bool) -> None:
-        try:
-            if self._core.cluster.runtime.is_running:
-                await self._call(self._core.close(is_clean))
-        finally:
-            if isinstance(self._core, ClientCore):
-                self._core.shut_down()
+        """Continues if the caller is cancelled, which some frameworks do at every await."""
+        runtime, core = self._core.cluster.runtime, self._core
+        if runtime.is_running:
+            start = runtime.submit if isinstance(core, ClientCore) else runtime.clean_up
+            await start(core.close(is_clean))
+        elif isinstance(core, ClientCore):
+            core.shut_down()
 
     async def close(self) -> None:
-        """Like the end of a `with` block, but does not commit the last records of a consumer."""
-        await self._close(not isinstance(self._core, ConsumerCore))
+        """Has the same effect as the end of a `with` block."""
+        await self._close(True)
 
 
 def _method(
@@ -77,68 +87,95 @@ def _method(
 
 
 class AsyncConsumer(BaseConsumer, _Resource):
-    """An iterator of records, for one task at a time. Closing it commits and leaves the group."""
+    """An iterator of records, for one task at a time. Closing it leaves the group."""
 
     _core: ConsumerCore
     seek = _method(ConsumerCore.seek)
+    seek_to_time = _method(ConsumerCore.seek_to_time)
+    pause = _method(ConsumerCore.pause)
+    resume = _method(ConsumerCore.resume)
+    lag = _method(ConsumerCore.lag)
+    commit = _method(ConsumerCore.commit)
     subscribe = _method(ConsumerCore.subscribe)
 
     async def poll(self, timeout: float | None = None, max_records: int = 500) -> list[Record]:
         """Waits for records. Returns none after the timeout, or once the consumer is stopped."""
         require_positive(max_records=max_records)
-        self._core.put_back()
-        return await self._poll(timeout, max_records, False)
-
-    async def _poll(self, timeout: float | None, max_records: int, is_loop: bool) -> list[Record]:
         deadline = math.inf if timeout is None else monotonic() + timeout
-        # Otherwise a backlog would keep all other tasks from running.
-        await asyncio.sleep(0)
-        if not self._core.is_open:
-            await self._call(self._core.open())
-        while not isinstance(found := self._core.take(max_records, is_loop), list):
-            if (left := deadline - monotonic()) <= 0:
-                return []
-            await asyncio.wait([asyncio.wrap_future(found)], timeout=min(left, POLL_STEP))
-        return found
+        while await self._wait_for_records(deadline):
+            if records := self._core.buffer.take(max_records):
+                return records
+        return []
 
     async def __aiter__(self) -> AsyncIterator[Record]:
-        self._core.put_back()
-        while found := await self._poll(None, 1, True):
-            yield found[0]
-            # Faster than a poll, which yields to the event loop.
-            for _ in range(100):
-                if not isinstance(more := self._core.take(1, True), list) or not more:
-                    break
-                yield more[0]
+        while await self._wait_for_records(math.inf):
+            yield_at = self._core.buffer.polled_at + MAX_BUSY_TIME
+            for record in self._core.buffer.iterate(RECORDS_PER_STEP, yield_at):
+                yield record
 
-    async def commit(self) -> None:
-        """Commits all records that were returned so far."""
-        await self._call(self._core.commit())
+    async def _wait_for_records(self, deadline: float) -> bool:
+        core = self._core
+        # Otherwise a backlog would keep all other tasks from running.
+        await asyncio.sleep(0)
+        if not core.is_open:
+            await self._call(core.open())
+        while core.start_request():
+            if core.listener.events:
+                await self._run_callbacks()
+            elif core.buffer.is_ready:
+                return True
+            elif (left := deadline - monotonic()) > 0:
+                await core.buffer.waiter.wait_async(min(left, POLL_STEP))
+            else:
+                break
+        return False
+
+    async def _run_callbacks(self) -> None:
+        while self._core.listener.events:
+            with self._core.listener.call_next() as result:
+                if inspect.isawaitable(result):
+                    await result
+
+    async def _close(self, is_clean: bool) -> None:
+        try:
+            self._core.prepare_close()
+            await self._run_callbacks()
+        finally:
+            await super()._close(is_clean)
 
 
 class AsyncProducer(BaseProducer, _Resource):
     """Writes each record once, in order per partition. Closing it flushes."""
 
     _core: ProducerCore
-    flush = _method(ProducerCore.flush)
 
+    @overload
+    async def send(self, topic: str, value: Data, **options: Unpack[SendOptions]) -> Delivery: ...
+
+    @overload
     async def send(
         self,
         topic: str,
-        value: Data,
+        value: T | None,
         *,
-        key: Data = None,
-        headers: Headers | None = None,
-        partition: int | None = None,
-        timestamp_ms: int | None = None,
-    ) -> Delivery:
-        """Adds a record to a batch. Waits only for a topic's metadata, and while the buffer is full."""
-        while not isinstance(
-            result := self._core.append(topic, value, key, headers, partition, timestamp_ms),
-            Delivery,
-        ):
-            await asyncio.wrap_future(result)
-        return result
+        serializer: Serializer[T],
+        **options: Unpack[SendOptions],
+    ) -> Delivery: ...
+
+    async def send(self, topic: str, value: object, **options: Any) -> Delivery:
+        """Buffers a record, and waits only while the buffer is full. See `SendOptions`."""
+        record = PendingRecord(topic, value, **options)
+        if admission := self._core.append(record):
+            try:
+                await admission.wait_async(self._limit(record.timeout))
+            finally:
+                self._core.withdraw(record)
+            admission.result()
+        return Delivery(record)
+
+    async def flush(self, timeout: float | None = None) -> None:
+        """Waits for all records sent so far. Raises a failure that no delivery has raised yet."""
+        await self._core.cluster.runtime.call_async(self._core.flush(), self._limit(timeout))
 
     @asynccontextmanager
     async def transaction(self, consumer: AsyncConsumer | None = None) -> AsyncIterator[None]:
@@ -154,7 +191,7 @@ class AsyncProducer(BaseProducer, _Resource):
                 yield
                 await self._call(self._transactions.commit(source))
             except BaseException:
-                await self._call(self._transactions.abort(source))
+                await self._core.cluster.runtime.clean_up(self._transactions.abort(source))
                 raise
 
 
@@ -163,19 +200,19 @@ class AsyncJob(BaseJob):
 
     async def accept(self) -> None:
         """Marks the job as done."""
-        await asyncio.wrap_future(self._settle(VERDICT_ACCEPT))
+        await self._settle(VERDICT_ACCEPT)
 
     async def release(self, cause: str = "", delay: float | None = None) -> None:
         """Retries the job after `delay` seconds or the queue's backoff, if it has deliveries left."""
-        await asyncio.wrap_future(self._settle(VERDICT_RELEASE, cause, delay))
+        await self._settle(VERDICT_RELEASE, cause, delay)
 
     async def reject(self, cause: str = "") -> None:
         """Makes the job a dead letter."""
-        await asyncio.wrap_future(self._settle(VERDICT_REJECT, cause))
+        await self._settle(VERDICT_REJECT, cause)
 
     async def postpone(self, seconds: float) -> None:
         """Delays the job without using up a delivery."""
-        await asyncio.wrap_future(self._settle(VERDICT_RETURN, delay=seconds))
+        await self._settle(VERDICT_RETURN, delay=seconds)
 
 
 class AsyncWorker(BaseWorker, _Resource):
@@ -188,12 +225,11 @@ class AsyncWorker(BaseWorker, _Resource):
         timeout = None if timeout is None else max(timeout, MIN_TAKE_TIMEOUT)
         taker = self._core.take()
         try:
-            async with asyncio.timeout(timeout):
-                lease = await asyncio.wrap_future(taker)
-        except BaseException as error:
+            await taker.wait_async(timeout)
+            taker.settle(None)
+            lease = taker.result()
+        except BaseException:
             self._core.abandon(taker)
-            if isinstance(error, TimeoutError):
-                return None
             raise
         return AsyncJob(self._core, lease) if lease else None
 
@@ -203,41 +239,57 @@ class AsyncWorker(BaseWorker, _Resource):
 
     async def run(
         self,
-        handler: Callable[[AsyncJob], Awaitable[object]],
+        handler: Callable[[AsyncJob], object],
         *,
         concurrency: int = 1,
+        time_limit: float | None = None,
+        processes: bool = False,
         handle_signals: bool = True,
     ) -> None:
         """Processes jobs in tasks until `stop`, SIGTERM or SIGINT, finishes those, and closes.
 
         A job is accepted if the handler returns, and retried if it raises anything but `Reject` or
         `Postpone`.
+
+        Args:
+            time_limit: Seconds after which a job fails. Its process is killed, or its task cancelled.
+            processes: Runs the handler in child processes, which must be able to import it.
+            handle_signals: Stops on SIGTERM and SIGINT. The application's own handlers still run.
         """
-        require_positive(concurrency=concurrency)
-
-        async def work() -> None:
-            try:
-                async for job in self:
-                    try:
-                        if inspect.isawaitable(result := handler(job)):
-                            await result
-                    except asyncio.CancelledError:
-                        if (task := asyncio.current_task()) and task.cancelling():
-                            raise
-                        job._conclude(RuntimeError("the handler awaited a cancelled task"))
-                    except Exception as error:  # noqa: BLE001
-                        job._conclude(error)
-                    else:
-                        job._conclude(None)
-            finally:
-                self.stop()
-
+        require_positive(
+            concurrency=concurrency, time_limit=1 if time_limit is None else time_limit
+        )
         async with self:
-            with stop_on_signals(self._core, handle_signals):
-                tasks = [work() for _ in range(concurrency)]
+            with stop_on_signals(self.stop, handle_signals):
+                if processes:
+                    runners = [ProcessRunner(handler, time_limit) for _ in range(concurrency)]
+                    with Worker(self._core)._start(runners) as ends:
+                        for ended in ends:
+                            await ended.wait_async()
+                    return
+                tasks = [self._work(handler, time_limit) for _ in range(concurrency)]
                 for error in await asyncio.gather(*tasks, return_exceptions=True):
                     if error:
                         raise error
+
+    async def _work(self, handler: Callable[[AsyncJob], object], time_limit: float | None) -> None:
+        try:
+            async for job in self:
+                try:
+                    async with asyncio.timeout(time_limit) as limit:
+                        with job.span():
+                            if inspect.isawaitable(result := handler(job)):
+                                await result
+                except asyncio.CancelledError:
+                    if (task := asyncio.current_task()) and task.cancelling():
+                        raise
+                    job._conclude(RuntimeError("the handler awaited a cancelled task"))
+                except Exception as error:  # noqa: BLE001
+                    job._conclude(job._time_out(time_limit) if limit.expired() else error)
+                else:
+                    job._conclude(job._time_out(time_limit) if limit.expired() else None)
+        finally:
+            self.stop()
 
 
 class AsyncClient(BaseClient, _Resource):
@@ -248,14 +300,35 @@ class AsyncClient(BaseClient, _Resource):
     consumer = factory(ConsumerCore, AsyncConsumer)
     worker = factory(WorkerCore, AsyncWorker)
 
+    @overload
+    async def send(self, topic: str, value: Data, **options: Unpack[SendOptions]) -> Position: ...
+
+    @overload
     async def send(
-        self, topic: str, value: Data, *, key: Data = None, headers: Headers | None = None
-    ) -> Position:
-        """Writes a record, and waits until all in-sync replicas have it."""
-        delivery = await AsyncProducer(self._core.producer).send(
-            topic, value, key=key, headers=headers
+        self,
+        topic: str,
+        value: T | None,
+        *,
+        serializer: Serializer[T],
+        **options: Unpack[SendOptions],
+    ) -> Position: ...
+
+    async def send(self, topic: str, value: object, **options: Any) -> Position:
+        """Writes a record, and waits until all in-sync replicas have it. See `SendOptions`."""
+        record = PendingRecord(topic, value, **options)
+        deadline = monotonic() + (
+            self._core.send_timeout if record.timeout is None else record.timeout
         )
-        return await delivery
+        if admission := self._core.producer.append(record):
+            try:
+                await admission.wait_async(deadline - monotonic())
+            finally:
+                self._core.producer.withdraw(record)
+            admission.result()
+        await record.wait_async(deadline - monotonic())
+        record.is_reported = True
+        offset = result_in_time(record)
+        return Position(topic, record.partition, offset)
 
     def keys(self, topic: str) -> AsyncKeyedTopic:
         """Returns a handle for reads by key and conditional appends."""

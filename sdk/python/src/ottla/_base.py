@@ -1,22 +1,23 @@
 """What the synchronous and the asyncio API share."""
 
-import atexit
 import functools
 import os
 import re
-import signal
 import threading
+import weakref
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Concatenate, ParamSpec, TypeVar
 
+from . import _host
 from ._admin import Admin
 from ._cluster import Cluster
 from ._consumer import ConsumerCore
 from ._errors import OttlaError
 from ._keys import ProducerPool
 from ._producer import ProducerCore
-from ._runtime import Runtime, log
+from ._promise import log
+from ._runtime import Runtime
 from ._transactions import Transactions
 from ._transport import Credentials, Transport
 from ._types import TopicPartition, require_positive
@@ -29,20 +30,30 @@ T = TypeVar("T")
 
 # Seconds. A consumer that waits for records shows this often that it is alive.
 POLL_STEP = 0.5
+REQUEST_TIMEOUT = 30
+SEND_TIMEOUT = 120
+
+# The records that a loop takes from the buffer at once.
+RECORDS_PER_STEP = 250
 
 
 class ClientCore(Admin):
-    def __init__(self, cluster: Cluster) -> None:
+    def __init__(self, cluster: Cluster, send_timeout: float) -> None:
         super().__init__(cluster)
-        self.producer = ProducerCore(cluster, linger=0)
+        self.send_timeout = send_timeout
+        self.producer = ProducerCore(
+            cluster,
+            linger=0,
+            delivery_timeout=max(send_timeout, SEND_TIMEOUT),
+            handle_signals=False,
+        )
         self.producer_pool = ProducerPool(cluster)
-        self._children: list[Core] = [self.producer]
-        self._lock = threading.Lock()
-        atexit.register(self._close_at_exit)
+        self._children: set[Core] = {self.producer}
+        _host.exit_hooks.add(self.close_blocking)
 
     def adopt(self, child: Core) -> None:
-        with self._lock:
-            self._children = [it for it in self._children if not it.is_closed] + [child]
+        self._children -= {it for it in list(self._children) if it.is_closed}
+        self._children.add(child)
 
     async def close(self, is_clean: bool) -> None:
         failure, has_lost_output = None, False
@@ -52,28 +63,33 @@ class ClientCore(Admin):
                 if isinstance(child, ConsumerCore) and has_lost_output:
                     child.auto_commit = False
                 try:
-                    # Only a consumer's own `with` block confirms that its last records were processed.
-                    await child.close(is_clean and not isinstance(child, ConsumerCore))
+                    await child.close(is_clean)
                 except OttlaError as error:
                     failure = failure or error
-                has_lost_output |= isinstance(child, ProducerCore) and bool(child.first_error)
+                has_lost_output |= isinstance(child, ProducerCore) and bool(
+                    child.sender.first_error
+                )
+            for cleanup in list(self.cluster.runtime.cleanups):
+                await cleanup.wait_async()
         finally:
             self.cluster.transport.close()
+            self.shut_down()
         if failure:
             raise failure
 
     def shut_down(self) -> None:
-        atexit.unregister(self._close_at_exit)
+        _host.exit_hooks.discard(self.close_blocking)
         self.cluster.runtime.close()
 
-    def _close_at_exit(self) -> None:
+    def close_blocking(self) -> None:
         if self.cluster.runtime.is_running:
             try:
                 # gRPC needs new threads, and hangs where Python forbids them at exit.
                 threading.Thread().start()
             except RuntimeError:
                 return log.error("a client was not closed, so any buffered records are lost")
-            self.cluster.runtime.submit(self.close(False)).result()
+            self.cluster.runtime.submit(self.close(False)).wait()
+        self.shut_down()
 
 
 class BaseClient:
@@ -83,8 +99,9 @@ class BaseClient:
         *,
         credentials: Credentials | None = None,
         client_id: str = "ottla-python",
-        timeout: float = 30,
+        timeout: float | None = None,
         silence_timeout: float = 6,
+        use_proxy: bool = False,
     ) -> None:
         """Creates a client, which connects on first use. Durations are in seconds.
 
@@ -92,22 +109,47 @@ class BaseClient:
             bootstrap: `HOST:PORT` of some nodes. Default: `OTTLA_BOOTSTRAP`, or `127.0.0.1:7401`.
             credentials: Default: `Credentials.from_env()`.
             client_id: Identifies the application for quotas.
-            timeout: How long a request is retried. Writes have a `delivery_timeout` instead.
+            timeout: How long a call is retried. Default: 30, and 120 for `send`.
             silence_timeout: When a node counts as frozen. It must cover the transfer of a batch.
+            use_proxy: Connects through the proxy in `grpc_proxy`, `https_proxy` or `http_proxy`.
         """
-        require_positive(timeout=timeout, silence_timeout=silence_timeout)
+        request_timeout = REQUEST_TIMEOUT if timeout is None else timeout
+        require_positive(timeout=request_timeout, silence_timeout=silence_timeout)
+
+        def create_core() -> ClientCore:
+            runtime, login = Runtime(), credentials or Credentials.from_env()
+            transport = Transport(runtime, login, client_id, silence_timeout, use_proxy)
+            cluster = Cluster(runtime, transport, _addresses(bootstrap), request_timeout)
+            return ClientCore(cluster, timeout or SEND_TIMEOUT)
+
+        self._core, self._create_core = create_core(), create_core
         if bootstrap is None:
-            bootstrap = os.environ.get("OTTLA_BOOTSTRAP") or "127.0.0.1:7401"
-        addresses = [
-            it.strip() for it in (bootstrap.split(",") if isinstance(bootstrap, str) else bootstrap)
-        ]
-        if not addresses or not all(re.fullmatch(r"[^/\s]+:\d{1,5}", it) for it in addresses):
-            raise ValueError(f"expected addresses of the form HOST:PORT, not {bootstrap!r}")
-        runtime = Runtime()
-        transport = Transport(
-            runtime, credentials or Credentials.from_env(), client_id, silence_timeout
-        )
-        self._core = ClientCore(Cluster(runtime, transport, addresses, timeout))
+            _configured_by_environment.add(self)
+
+
+_configured_by_environment: weakref.WeakSet[BaseClient] = weakref.WeakSet()
+
+
+def reload_environment() -> None:
+    """For test fixtures: reconnects the open clients that got their address from the environment.
+
+    Their producers, consumers and workers are closed, so that none reaches the earlier cluster.
+    """
+    for client in list(_configured_by_environment):
+        if client._core.close_blocking in _host.exit_hooks:
+            client._core.close_blocking()
+            client._core = client._create_core()
+
+
+def _addresses(bootstrap: str | Iterable[str] | None) -> list[str]:
+    if bootstrap is None:
+        bootstrap = os.environ.get("OTTLA_BOOTSTRAP") or "127.0.0.1:7401"
+    addresses = [
+        it.strip() for it in (bootstrap.split(",") if isinstance(bootstrap, str) else bootstrap)
+    ]
+    if not addresses or not all(re.fullmatch(r"[^/\s]+:\d{1,5}", it) for it in addresses):
+        raise ValueError(f"expected addresses of the form HOST:PORT, not {bootstrap!r}")
+    return addresses
 
 
 def factory(
@@ -130,6 +172,9 @@ class BaseProducer:
         self._core, self._transactions = core, Transactions(core)
         self._transaction_lock = threading.Lock()
 
+    def _limit(self, timeout: float | None) -> float:
+        return self._core.max_wait if timeout is None else timeout
+
     @contextmanager
     def _only_transaction(self) -> Iterator[None]:
         if not self._transaction_lock.acquire(blocking=False):
@@ -140,9 +185,15 @@ class BaseProducer:
             self._transaction_lock.release()
 
 
+def _close_unreachable(core: ConsumerCore) -> None:
+    if core.cluster.runtime.is_running and not core.is_closed:
+        core.cluster.runtime.clean_up(core.close(False))
+
+
 class BaseConsumer:
     def __init__(self, core: ConsumerCore) -> None:
         self._core = core
+        weakref.finalize(self, _close_unreachable, core).atexit = False
 
     @property
     def assignment(self) -> list[TopicPartition]:
@@ -161,33 +212,3 @@ class BaseWorker:
     def stop(self) -> None:
         """Takes no more jobs. Safe in any thread, and in a signal handler."""
         self._core.stop()
-
-
-# The workers that the next signal stops, and the handlers that it restores.
-_running: list[WorkerCore] = []
-_replaced: dict[int, Callable[..., object] | int | None] = {}
-
-
-def _restore_signals(*_: object) -> None:
-    while _replaced:
-        number, handler = _replaced.popitem()
-        signal.signal(number, signal.SIG_DFL if handler is None else handler)
-    for worker in _running:
-        worker.stop()
-
-
-@contextmanager
-def stop_on_signals(worker: WorkerCore, is_enabled: bool) -> Iterator[None]:
-    """The first SIGTERM or SIGINT stops the worker, and a second one has its usual effect."""
-    if not is_enabled or threading.current_thread() is not threading.main_thread():
-        yield
-        return
-    _running.append(worker)
-    for number in signal.SIGTERM, signal.SIGINT:
-        _replaced.setdefault(number, signal.signal(number, _restore_signals))
-    try:
-        yield
-    finally:
-        _running.remove(worker)
-        if not _running:
-            _restore_signals()

@@ -1,18 +1,26 @@
 """Routes requests to leaders and coordinators, and retries them. See docs/client-guide.md."""
 
 import asyncio
+import contextlib
 import random
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable, Collection, Iterator
+from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, field
-from time import monotonic
 from typing import Generic, TypeVar
 
 from google.protobuf.message import Message
 
-from ._errors import DeadlineExceededError, NotFoundError, OttlaError, UnavailableError
+from ._clock import monotonic
+from ._errors import (
+    AuthenticationError,
+    DeadlineExceededError,
+    NotFoundError,
+    OttlaError,
+    UnavailableError,
+)
 from ._partitioner import partition_for_key
-from ._runtime import Runtime, log
+from ._promise import log, wait_for_event
+from ._runtime import Runtime
 from ._transport import M, Transport
 from .v1 import group_service_pb2 as groups
 from .v1 import metadata_service_pb2 as metadata
@@ -31,6 +39,7 @@ ROUTE_CHECK_INTERVAL = 1
 AVOID_FAILED_NODE_FOR = 10
 
 MAX_CACHED_NAMES = 10_000
+ROUTES_PER_CHECK = 50
 
 
 def backoff() -> Iterator[float]:
@@ -82,6 +91,11 @@ class Cluster:
         self._coordinators = Cache(self._load_coordinator)
         self._bootstrap = bootstrap
         self._failed_at: dict[str, float] = {}
+        self.last_error = "no response"
+        self._fenced: set[str] = set()
+        self._waiting_fetches = 0
+        self._route_checks: dict[str, asyncio.Event] = {}
+        self._watcher: asyncio.Task[None] | None = None
         self._turn = random.randrange(len(bootstrap))
 
     def next_node(self) -> str:
@@ -133,11 +147,14 @@ class Cluster:
                             or monotonic() < deadline
                             or not isinstance(error, UnavailableError)
                         ):
-                            last = error
+                            last, self.last_error = error, str(error)
                         address, since = "", monotonic()
                         limit = min(MAX_ATTEMPT_TIMEOUT, limit + FIRST_ATTEMPT_TIMEOUT)
                         await asyncio.sleep(max(next(pauses), error.retry_after))
         except TimeoutError:
+            if isinstance(last, AuthenticationError):
+                last.indefinite = in_doubt or bool(address)
+                raise last from last.__cause__
             message = f"{request.DESCRIPTOR.name} did not succeed in time: {last or 'no response'}"
             raise DeadlineExceededError(
                 message, retriable=True, indefinite=in_doubt or bool(address)
@@ -148,30 +165,61 @@ class Cluster:
     ) -> M:
         """One attempt, which waits for a slow node but not for one that has lost its role."""
 
+        is_fetch = request.DESCRIPTOR.name == "FetchRequest"
+
         async def rerouted() -> None:
             while True:
-                since = monotonic()
-                await asyncio.sleep(ROUTE_CHECK_INTERVAL)
-                # A frozen node cannot name its successor. Only a fetch is slow by design.
-                if request.DESCRIPTOR.name != "FetchRequest":
+                if is_fetch:
+                    await self._next_route_check(address)
+                else:
+                    await asyncio.sleep(ROUTE_CHECK_INTERVAL)
+                    # A frozen node cannot name its successor.
                     self.avoid(address)
+                since = monotonic() - ROUTE_CHECK_INTERVAL / 2
                 try:
                     if await route(since) != address:
                         return
                 except OttlaError as error:
                     log.debug("cannot check the route to %s: %s", address, error)
 
-        timeout = min(MAX_ATTEMPT_TIMEOUT, deadline - monotonic())
+        left = deadline - monotonic()
+        timeout = left if is_fetch else min(left, MAX_ATTEMPT_TIMEOUT)
         sent = asyncio.create_task(self.transport.call(address, request, kind, timeout))
         watch = asyncio.create_task(rerouted())
         try:
             await asyncio.wait([sent, watch], return_when=asyncio.FIRST_COMPLETED)
             if sent.done():
                 return sent.result()
+            watch.result()
             raise UnavailableError(f"{address} was replaced", retriable=True, indefinite=True)
         finally:
             sent.cancel()
             watch.cancel()
+
+    async def _next_route_check(self, address: str) -> None:
+        if not self._watcher or self._watcher.done():
+            self._watcher = self.runtime.spawn(self._watch_nodes())
+        self._waiting_fetches += 1
+        try:
+            await wait_for_event(self._route_checks.setdefault(address, asyncio.Event()), None)
+        finally:
+            self._waiting_fetches -= 1
+
+    async def _watch_nodes(self) -> None:
+        """Limits the route checks of many waiting fetches, unless their node is fenced."""
+        credit = 0
+        while True:
+            await asyncio.sleep(ROUTE_CHECK_INTERVAL)
+            if not self._waiting_fetches:
+                return self._route_checks.clear()
+            if (credit := credit + ROUTES_PER_CHECK) >= self._waiting_fetches:
+                credit = 0
+            else:
+                with contextlib.suppress(OttlaError):
+                    await self.discover()
+            for address, check in self._route_checks.items():
+                if not credit or address in self._fenced:
+                    check.set()
 
     def leader(self, name: str, target: int | bytes, topic_id: bytes = b"") -> Route:
         """`target` is a partition, or a key, whose partition depends on the current metadata."""
@@ -182,7 +230,10 @@ class Cluster:
             if topic_id not in (b"", topic.topic_id) or is_missing:
                 topic.CopyFrom((await self.describe_topic(name)).topic)
             if topic_id not in (b"", topic.topic_id):
-                raise NotFoundError(f"topic `{name}` was deleted and created again")
+                raise NotFoundError(
+                    f"topic `{name}` was deleted and created again",
+                    metadata={"topic_id_now": topic.topic_id.hex()},
+                )
             count = len(topic.partitions)
             partition = partition_for_key(target, count) if isinstance(target, bytes) else target
             if partition >= count:
@@ -215,6 +266,16 @@ class Cluster:
             error.retriable = error.indefinite = False
             raise
 
+    async def warn_if_missing(self, names: Iterable[str]) -> None:
+        """A subscription waits for its topics, which would hide a misspelled name."""
+        for name in names:
+            try:
+                await self.topics.get(name, 0)
+            except NotFoundError:
+                log.warning("topic %s does not exist: waiting until it is created", name)
+            except OttlaError as error:
+                log.debug("cannot look up topic %s: %s", name, error)
+
     async def discover(self, topic: str = "") -> metadata.ClusterMetadata:
         """Updates the addresses of the nodes."""
         found = await self.call(
@@ -224,9 +285,9 @@ class Cluster:
             it.node_id: address_of(it.endpoint) for it in found.metadata.nodes if it.endpoint.port
         }
         self.nodes = nodes | self.nodes if found.metadata.is_stale or not nodes else nodes
-        for node in found.metadata.nodes:
-            if node.fenced:
-                self.avoid(address_of(node.endpoint))
+        self._fenced = {address_of(it.endpoint) for it in found.metadata.nodes if it.fenced}
+        for address in self._fenced:
+            self.avoid(address)
         return found.metadata
 
     async def _load_topic(

@@ -1,48 +1,32 @@
-"""Reads the partitions that a group assigns, or all partitions of some topics."""
+"""A consumer's partitions: which it owns, where it reads them, and what it commits."""
 
 import asyncio
 import math
-from concurrent.futures import Future
-from time import monotonic
-from typing import Literal, NamedTuple, Self
+from collections.abc import Coroutine, Iterable, Mapping
+from datetime import datetime
+from typing import Any, Literal
 
-from ._buffer import Buffer, Chunk, Cursor
+from ._buffer import Cursor, Progress
+from ._clock import boottime, monotonic, now_ms
 from ._cluster import Cluster
-from ._errors import (
-    ClosedError,
-    NotFoundError,
-    OffsetOutOfRangeError,
-    OttlaError,
-    PartitionsLostError,
-)
-from ._group import Group, Partition, now_ms
-from ._runtime import log, wait_for_event
-from ._types import Record, TopicPartition, milliseconds, require_positive
+from ._errors import ClosedError, NotFoundError, OttlaError, PartitionsLostError
+from ._fetcher import Fetcher
+from ._group import SESSION_TIMEOUTS, Group, Partition
+from ._promise import log
+from ._rebalance import RebalanceCallback, RebalanceListener
+from ._types import TopicPartition, milliseconds, require_positive
 from .v1 import group_service_pb2 as groups
 from .v1 import log_service_pb2 as wire
 
 # Seconds.
-FETCH_WAIT = 5
 COMMIT_INTERVAL = 1
 DISCOVERY_INTERVAL = 5
 ERROR_BACKOFF = 1
-
-MAX_FETCH_BYTES = 1024 * 1024
-CHUNKS_PER_PARTITION = 2
-DECODED_RECORD_OVERHEAD = 96
+REVOCATION_CHECK_INTERVAL = 0.01
 
 POSITIONS = {"earliest": wire.OFFSET_POSITION_EARLIEST, "latest": wire.OFFSET_POSITION_LATEST}
 
-
-class SizedFetch(NamedTuple):
-    """`ByteSize` would serialize the response again, which costs more than decoding its records."""
-
-    response: wire.FetchResponse
-    size: int
-
-    @classmethod
-    def FromString(cls, data: bytes) -> Self:
-        return cls(wire.FetchResponse.FromString(data), len(data))
+Offsets = Mapping[TopicPartition, int] | Mapping[tuple[str, int], int]
 
 
 class ConsumerCore:
@@ -52,6 +36,7 @@ class ConsumerCore:
         *topics: str,
         group: str | None = None,
         pattern: str | None = None,
+        partitions: Iterable[tuple[str, int]] = (),
         start: Literal["earliest", "latest"] = "earliest",
         auto_commit: bool = True,
         read_committed: bool = True,
@@ -59,122 +44,160 @@ class ConsumerCore:
         instance_id: str | None = None,
         buffer_bytes: int = 32 * 1024 * 1024,
         max_poll_interval: float = 300,
+        session_timeout: float | None = None,
+        on_assigned: RebalanceCallback | None = None,
+        on_revoked: RebalanceCallback | None = None,
+        on_lost: RebalanceCallback | None = None,
     ) -> None:
         """Creates a consumer. Without a group, it reads all partitions and commits nothing.
 
         Args:
             pattern: Also subscribes the group to the topics that match this regular expression.
+            partitions: Reads these instead of topics. With a group, it commits without joining.
             start: Where to start in a partition without a committed offset, once it is assigned.
             auto_commit: Commits a record once the application asks for the next one.
             read_committed: Omits open and aborted transactions.
             skip_deleted: Continues after records that retention deleted before they were read.
             instance_id: Keeps the member's partitions across a quick restart.
-            buffer_bytes: Limits prefetching. One batch per partition may exceed it.
+            buffer_bytes: Limits prefetching. One record per partition may exceed it.
             max_poll_interval: Seconds without a poll after which others get the partitions.
+            session_timeout: Seconds, 4 to 1,800, after which others get a frozen member's partitions.
+                Default: the node's, and more once the process has been blocked for that long.
+            on_assigned: Called with new partitions, before their first record.
+            on_revoked: Called before partitions are released, so it can still commit.
+            on_lost: Called with partitions that another member may already own.
         """
         require_positive(buffer_bytes=buffer_bytes, max_poll_interval=max_poll_interval)
-        if not (topics or pattern) or (pattern or instance_id) and not group:
-            raise ValueError("name a topic; `pattern` and `instance_id` also need a `group`")
+        self._chosen = {TopicPartition(*it) for it in partitions}
+        subscription = _subscription(topics, pattern)
+        self._is_member = bool(group) and not self._chosen
+        if bool(topics or pattern) == bool(self._chosen):
+            raise ValueError("name either topics or `partitions`")
+        if (pattern or instance_id or session_timeout) and not self._is_member:
+            raise ValueError("`pattern`, `instance_id` and `session_timeout` need a group member")
+        if session_timeout is not None and milliseconds(session_timeout) not in SESSION_TIMEOUTS:
+            raise ValueError(f"session_timeout must be 4 to 1800 seconds, not {session_timeout}")
         if start not in POSITIONS:
             raise ValueError(f"start must be 'earliest' or 'latest', not {start!r}")
         self.cluster, self.auto_commit = cluster, auto_commit
-        self._topics, self._start, self._skip_deleted = topics, POSITIONS[start], skip_deleted
-        self._isolation = wire.ISOLATION_LEVEL_READ_COMMITTED if read_committed else None
-        self._buffer_bytes, self._max_poll_interval = buffer_bytes, max_poll_interval
-        self._buffer = Buffer(cluster.runtime, lease=0 if group else math.inf)
-        self.put_back = self._buffer.put_back
+        self._topics = {*topics, *(it.topic for it in self._chosen)}
+        self._start, self._max_poll_interval = POSITIONS[start], max_poll_interval
+        self._cursors: dict[Partition, Cursor] = {}
+        self._fetcher = Fetcher(cluster, self._cursors, buffer_bytes, read_committed, skip_deleted)
+        self.buffer = self._fetcher.buffer
+        self.buffer.lease = 0 if self._is_member else math.inf
+        self.listener = RebalanceListener(
+            {"assigned": on_assigned, "revoked": on_revoked, "lost": on_lost}, self._owns
+        )
         join = groups.HeartbeatRequest(
             group=group,
             instance_id=instance_id,
             client_id=cluster.transport.client_id,
             rebalance_timeout_ms=milliseconds(max_poll_interval),
-            subscription=groups.Subscription(topics=topics, pattern=pattern),
+            session_timeout_ms=milliseconds(session_timeout),
+            subscription=subscription,
         )
         self.group = Group(cluster, join, self._follow_group) if group else None
-        self._cursors: dict[Partition, Cursor] = {}
         self._commit_lock = asyncio.Lock()
         self._tasks: list[asyncio.Task[None]] = []
-        self._fatal: Exception | None = None
+        self._errors: dict[Cursor, OttlaError] = {}
+        self._fatal: OttlaError | None = None
         self._has_lost_records = self.is_stopped = self.is_closed = False
+
+    # The following run in the application's thread.
 
     @property
     def assignment(self) -> list[TopicPartition]:
-        return sorted(TopicPartition(it.topic, it.number) for it in self._cursors.copy())
+        return sorted(it.name for it in self._cursors.copy())
 
     @property
     def is_open(self) -> bool:
         return bool(self._tasks) or self.is_stopped
 
-    async def open(self) -> None:
-        if self.is_open:
-            return
-        if not self.group:
-            await self._discover(self._start)
-        if not self._tasks:
-            self._buffer.polled_at = now_ms()
-            work = (
-                [self._participate(self.group), self._supervise(self.group)]
-                if self.group
-                else [self._rediscover()]
-            )
-            self._tasks = [self.cluster.runtime.spawn(it) for it in work]
-
-    def take(self, limit: int, is_loop: bool) -> list[Record] | Future[None]:
-        """Returns records, or what to wait for. Returns no records once it is stopped."""
+    def start_request(self) -> bool:
+        """Starts a request for records. Returns False once the consumer is stopped."""
+        self.buffer.start_request()
         if self.is_stopped:
-            return []
-        self.cluster.runtime.check()
-        if self._fatal:
-            raise self._fatal
-        return self._buffer.take(limit, is_loop)
+            return False
+        self.cluster.runtime.ensure_running()
+        if not self.listener.events:
+            if self._fatal:
+                raise self._fatal
+            if self._errors:
+                raise self._errors.popitem()[1]
+        return True
 
     def stop(self) -> None:
         self.is_stopped = True
-        self.cluster.runtime.soon(self._buffer.wake)
+        self.buffer.interrupt()
 
-    async def _discover(self, position: wire.OffsetPosition) -> None:
-        for name in self._topics:
-            topic = await self.cluster.topics.get(name, monotonic())
-            for number in range(len(topic.partitions)):
-                if (partition := Partition(name, topic.topic_id, number)) not in self._cursors:
-                    # Now, so that the caller misses nothing that it writes next.
-                    is_latest = position == wire.OFFSET_POSITION_LATEST
-                    start = await self._offset(partition, position) if is_latest else -1
-                    self._read(self._cursors.setdefault(partition, Cursor(partition, start)))
+    def prepare_close(self) -> None:
+        """Queues the last callback. A commit in it must not include unprocessed records."""
+        self.stop()
+        self.buffer.rewind()
+        if self.is_closed or not self.cluster.runtime.is_running:
+            self.listener.events.clear()
+        else:
+            self.listener.add("revoked", self._cursors.copy().values())
+
+    # The following run in the I/O thread.
+
+    def _spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        def fail(error: OttlaError) -> None:
+            self._fatal = self._fatal or error
+            self.buffer.interrupt()
+
+        return self.cluster.runtime.spawn(work, fail)
+
+    async def open(self) -> None:
+        if not self._is_member and not self.is_open:
+            for name in self._topics:
+                await self._discover(name, self._start)
+            if missing := self._chosen - set(self.assignment):
+                raise NotFoundError(f"{min(missing)} does not exist", reason="UNKNOWN_PARTITION")
+        if self.is_open:
+            return
+        self.buffer.polled_at = boottime()
+        if self.group and self._is_member:
+            work = [self.group.run(), self.group.watch_session(), self._supervise(self.group)]
+            work.append(self.cluster.warn_if_missing(self._topics))
+        else:
+            work = [self._rediscover()]
+        self._tasks = [self._spawn(it) for it in (*work, self._commit_regularly())]
+
+    async def _discover(self, name: str, position: wire.OffsetPosition) -> None:
+        topic = await self.cluster.topics.get(name, monotonic())
+        found = (Partition(name, topic.topic_id, it) for it in range(len(topic.partitions)))
+        new = [
+            Cursor(it)
+            for it in found
+            if it not in self._cursors and (not self._chosen or it.name in self._chosen)
+        ]
+        # Now, so that the caller misses nothing that it writes next.
+        if self._start == wire.OFFSET_POSITION_LATEST:
+            for cursor in new:
+                cursor.start = await self._fetcher.list_offset(cursor.partition, position)
+        self._assign([it for it in new if it.partition not in self._cursors])
 
     async def _rediscover(self) -> None:
         while True:
             await asyncio.sleep(DISCOVERY_INTERVAL)
-            try:
-                await self._discover(wire.OFFSET_POSITION_EARLIEST)
-            except OttlaError as error:
-                log.info("cannot look for new partitions: %s", error)
-
-    async def _participate(self, group: Group) -> None:
-        try:
-            await group.run()
-        except OttlaError as error:
-            self._fatal = error
-            self._buffer.wake()
+            for name in self._topics:
+                try:
+                    await self._discover(name, wire.OFFSET_POSITION_EARLIEST)
+                except OttlaError as error:
+                    log.info("cannot look for new partitions of %s: %s", name, error)
 
     async def _supervise(self, group: Group) -> None:
-        warn_at = monotonic() + self.cluster.timeout
         while True:
             await asyncio.sleep(COMMIT_INTERVAL)
-            await self._auto_commit()
-            if now_ms() - self._buffer.polled_at < self._max_poll_interval * 1000:
+            if boottime() - self.buffer.polled_at < self._max_poll_interval:
                 group.state.on_present(now_ms())
             elif group.state.phase == "member":
                 log.warning("leaving group %s: max_poll_interval has passed", group.join.group)
+                await self._auto_commit()
                 group.state.on_leave(now_ms(), "idle")
             group.changed()
-            if (
-                monotonic() > warn_at
-                and now_ms() > group.state.lease
-                and group.state.phase != "idle"
-            ):
-                log.warning("the coordinator of group %s does not respond", group.join.group)
-                warn_at = monotonic() + self.cluster.timeout
 
     def _follow_group(self) -> None:
         assert self.group
@@ -183,23 +206,39 @@ class ConsumerCore:
             change, partitions = state.changes.pop(0)
             log.info("group %s: %s %d partitions", self.group.join.group, change, len(partitions))
             if change == "start":
-                for it in partitions:
-                    self._read(self._cursors.setdefault(it, Cursor(it)))
+                self._assign([Cursor(it) for it in partitions])
                 continue
             cursors = [self._cursors[it] for it in partitions]
             for cursor in cursors:
                 cursor.is_revoked = True
-                self._buffer.stop(cursor)
+                self._restart(cursor)
             if change == "lose":
                 self._release(self.group, cursors)
+                self.listener.add("lost", cursors)
+                self.buffer.interrupt()
             else:
-                self.cluster.runtime.spawn(self._revoke(self.group, cursors))
-        self._buffer.lease = state.lease
-        self._buffer.wake()
+                self._spawn(self._revoke(self.group, cursors))
+        self.buffer.lease = state.lease / 1000
+        if self.buffer.chunks:
+            self.buffer.wake()
+
+    def _assign(self, cursors: list[Cursor]) -> None:
+        if cursors:
+            for cursor in cursors:
+                self._cursors[cursor.partition] = cursor
+                self._restart(cursor)
+            self.listener.add("assigned", cursors)
+            self.buffer.interrupt()
 
     async def _revoke(self, group: Group, cursors: list[Cursor]) -> None:
-        while self._buffer.is_busy(cursors) and not self.is_closed:
-            await wait_for_event(self._buffer.progress, None)
+        handled = self.listener.add("revoked", cursors)
+        self.buffer.interrupt()
+        while not self.is_closed and any(map(self._owns, cursors)):
+            if handled.is_done and all(
+                it.progress.processed == it.progress.delivered for it in cursors
+            ):
+                break
+            await asyncio.sleep(REVOCATION_CHECK_INTERVAL)
         await self._auto_commit()
         # A commit that arrived late would rewind the next owner.
         async with self._commit_lock:
@@ -211,67 +250,44 @@ class ConsumerCore:
 
     def _release(self, group: Group, cursors: list[Cursor]) -> None:
         owned = [self._cursors.pop(it.partition) for it in cursors if self._owns(it)]
-        self._has_lost_records |= any(it.after_last_record > it.committed for it in owned)
+        self._has_lost_records |= any(it.progress.after_last_record > it.committed for it in owned)
         group.state.on_released(now_ms(), {it.partition for it in owned})
 
-    def _read(self, cursor: Cursor, offset: int = -1) -> None:
-        self._buffer.stop(cursor)
-        self._buffer.leave_loop(cursor)
-        cursor.delivered = cursor.processed = offset
-        cursor.after_last_record = -1
-        if not cursor.is_revoked:
-            cursor.task = self.cluster.runtime.spawn(self._fetch(cursor, offset))
+    def _restart(self, cursor: Cursor, offset: int | None = None) -> None:
+        """Drops the buffered records, and fetches again if the partition is active."""
+        self._fetcher.stop(cursor)
+        self._errors.pop(cursor, None)
+        if offset is not None:
+            cursor.progress = Progress(offset, offset)
+        if self._owns(cursor) and not (cursor.is_revoked or cursor.is_paused or self.is_closed):
+            cursor.task = self._spawn(self._read(cursor))
 
-    async def _fetch(self, cursor: Cursor, offset: int) -> None:
-        (topic, topic_id, number), buffer = cursor.partition, self._buffer
-        route = self.cluster.leader(topic, number, topic_id)
-        request = wire.FetchRequest(
-            topic=topic,
-            topic_id=topic_id,
-            partition=number,
-            max_wait_ms=FETCH_WAIT * 1000,
-            isolation=self._isolation,
-        )
+    async def _read(self, cursor: Cursor) -> None:
         while True:
             try:
-                if offset < 0:
-                    offset = cursor.delivered = cursor.processed = await self._first_offset(cursor)
-                while cursor.chunks >= CHUNKS_PER_PARTITION or buffer.size >= self._buffer_bytes:
-                    await wait_for_event(buffer.progress, None)
-                share = self._buffer_bytes // (CHUNKS_PER_PARTITION * len(self._cursors))
-                request.offset, request.max_bytes = offset, min(MAX_FETCH_BYTES, share + 1)
-                deadline = monotonic() + FETCH_WAIT + self.cluster.timeout
-                response, size = await self.cluster.call(
-                    request, SizedFetch, route, deadline=deadline
-                )
-                if response.next_offset > offset:
-                    offset, records = response.next_offset, response.records.records
-                    size += DECODED_RECORD_OVERHEAD * len(records)
-                    buffer.add(Chunk(cursor, records, offset, size))
-                    del records
-                pause = response.throttle_ms / 1000
-                # Otherwise an idle partition would keep its last records in memory.
-                del response
-                await asyncio.sleep(pause)
+                await self._position(cursor)
+                await self._fetcher.run(cursor)
             except OttlaError as error:
-                log.warning("cannot read %s-%d: %s", topic, number, error)
-                log_start = int(error.metadata.get("log_start_offset", -1))
-                if (
-                    isinstance(error, OffsetOutOfRangeError)
-                    and self._skip_deleted
-                    and offset < log_start
-                ):
-                    offset = log_start
-                    continue
+                self._fetcher.warn(cursor.partition, error)
                 # A group revokes the partitions of a deleted topic.
                 is_gone = isinstance(error, NotFoundError)
-                if not (error.retriable or cursor.chunks or is_gone and self.group):
+                if not (error.retriable or is_gone and self._is_member):
+                    topic, number = cursor.partition.name
                     error.metadata |= {"topic": topic, "partition": str(number)}
-                    buffer.fail(cursor, error)
+                    self._errors[cursor] = error
                     if is_gone:
                         del self._cursors[cursor.partition]
-                        return
+                        self.listener.add("lost", [cursor])
+                        return self.buffer.interrupt()
+                    self.buffer.interrupt()
                 await asyncio.sleep(ERROR_BACKOFF)
+
+    async def _position(self, cursor: Cursor) -> int:
+        if (progress := cursor.progress).delivered < 0:
+            offset = await self._first_offset(cursor)
+            if progress.delivered < 0:
+                progress.delivered = progress.processed = offset
+        return progress.delivered
 
     async def _first_offset(self, cursor: Cursor) -> int:
         position = wire.OFFSET_POSITION_EARLIEST
@@ -282,43 +298,69 @@ class ConsumerCore:
                 return cursor.committed
             position = position if found.appeared else self._start
         if cursor.start < 0:
-            cursor.start = await self._offset(cursor.partition, position)
+            cursor.start = await self._fetcher.list_offset(cursor.partition, position)
         return cursor.start
 
-    async def _offset(self, partition: Partition, position: wire.OffsetPosition) -> int:
-        topic, topic_id, number = partition
-        request = wire.ListOffsetsRequest(
-            topic=topic,
-            topic_id=topic_id,
-            partition=number,
-            position=position,
-            isolation=self._isolation,
-        )
-        route = self.cluster.leader(topic, number, topic_id)
-        return (await self.cluster.call(request, wire.ListOffsetsResponse, route)).offset
+    async def _select(self, partitions: tuple[tuple[str, int], ...]) -> list[Cursor]:
+        """Returns the cursors of some assigned partitions, or of all if none is named."""
+        await self.open()
+        by_name: dict[tuple[str, int], Cursor] = {key.name: it for key, it in self._cursors.items()}
+        if unknown := [it for it in partitions if not isinstance(it, tuple) or it not in by_name]:
+            raise ValueError(f"{unknown[0]!r} is not an assigned (topic, partition)")
+        return [by_name[it] for it in partitions or by_name]
 
     async def seek(self, topic: str, partition: int, offset: int) -> None:
         """Continues an assigned partition at this offset."""
-        await self.open()
-        found = [
-            it for key, it in self._cursors.items() if (key.topic, key.number) == (topic, partition)
-        ]
-        if not found or not 0 <= offset < 2**63:
-            raise ValueError(f"{topic}-{partition} is not assigned, or {offset} is not an offset")
-        self._read(found[-1], offset)
+        [cursor] = await self._select(((topic, partition),))
+        self._restart(cursor, _checked_offset(offset))
+
+    async def seek_to_time(self, time: datetime | int, *partitions: tuple[str, int]) -> None:
+        """Continues at the first records from this time or `timestamp_ms` on. Default: all assigned."""
+        ms = round(time.timestamp() * 1000) if isinstance(time, datetime) else time
+        if not (cursors := await self._select(partitions)):
+            raise ValueError("no partition is assigned yet: seek in `on_assigned`")
+        find, position = self._fetcher.list_offset, wire.OFFSET_POSITION_TIMESTAMP
+        offsets = await asyncio.gather(*(find(it.partition, position, ms) for it in cursors))
+        for cursor, offset in zip(cursors, offsets, strict=True):
+            self._restart(cursor, offset)
+
+    async def pause(self, *partitions: tuple[str, int]) -> None:
+        """Returns no records of these partitions, or of all that are assigned now. Keep polling."""
+        for cursor in await self._select(partitions):
+            cursor.is_paused = True
+            self._restart(cursor)
+
+    async def resume(self, *partitions: tuple[str, int]) -> None:
+        """Continues paused partitions. Default: all."""
+        for cursor in await self._select(partitions):
+            if cursor.is_paused:
+                cursor.is_paused = False
+                self._restart(cursor)
+
+    async def lag(self) -> dict[TopicPartition, int]:
+        """Returns the number of offsets from the next record to the end of each assigned partition."""
+
+        async def of(cursor: Cursor) -> tuple[TopicPartition, int]:
+            end = await self._fetcher.list_offset(cursor.partition, wire.OFFSET_POSITION_LATEST)
+            return cursor.partition.name, max(0, end - await self._position(cursor))
+
+        return dict(await asyncio.gather(*map(of, await self._select(()))))
 
     async def subscribe(self, *topics: str, pattern: str | None = None) -> None:
         """Replaces the subscription of a group member."""
         group = self._require_group()
-        group.join.subscription.CopyFrom(groups.Subscription(topics=topics, pattern=pattern))
+        if not self._is_member:
+            raise RuntimeError("a consumer with `partitions` cannot subscribe")
+        group.join.subscription.CopyFrom(_subscription(topics, pattern))
         group.state.on_subscribe(now_ms())
         group.changed()
+        self._spawn(self.cluster.warn_if_missing(topics))
 
     def rewind(self) -> None:
         """Returns to the committed offsets."""
         self._has_lost_records = False
         for cursor in self._cursors.values():
-            self._read(cursor)
+            self._restart(cursor, -1)
 
     def _require_group(self) -> Group:
         if self.is_closed:
@@ -327,55 +369,97 @@ class ConsumerCore:
             raise RuntimeError("this needs a consumer with a group")
         return self.group
 
-    async def commit(self, transaction: groups.TransactionOfProducer | None = None) -> bool:
-        """Commits all delivered records. Returns whether any offset changed."""
+    async def commit(self, offsets: Offsets | None = None) -> None:
+        """Commits all records that were returned so far, or the offsets of the next records to read."""
+        if offsets is None:
+            await self.commit_delivered()
+            return
         group = self._require_group()
+        if self.auto_commit:
+            raise ValueError("committing chosen offsets needs auto_commit=False")
+        if not offsets:
+            return
+        checked = list(map(_checked_offset, offsets.values()))
+        try:
+            cursors = await self._select(tuple(offsets))
+        except ValueError as error:
+            raise PartitionsLostError(str(error)) from None
         async with self._commit_lock:
-            self._buffer.mark_processed()
-            has_offsets = await self._commit_processed(group, transaction)
+            await self._commit(group, dict(zip(cursors, checked, strict=True)))
+
+    async def commit_delivered(
+        self, transaction: groups.TransactionOfProducer | None = None
+    ) -> bool:
+        """Returns whether any offset changed."""
+        group = self._require_group()
+        for cursor in self._cursors.values():
+            cursor.progress.processed = cursor.progress.delivered
+        async with self._commit_lock:
+            await self._commit(group, due := self._uncommitted(), transaction)
         if self._has_lost_records:
             self._has_lost_records = False
             raise PartitionsLostError("partitions with uncommitted records were reassigned")
-        return has_offsets
+        return bool(due)
 
-    async def _commit_processed(
-        self, group: Group, transaction: groups.TransactionOfProducer | None = None
-    ) -> bool:
-        due = {
-            it: it.processed
+    def _uncommitted(self) -> dict[Cursor, int]:
+        return {
+            it: it.progress.processed
             for it in self._cursors.values()
-            if it.processed not in (-1, it.committed)
+            if it.progress.processed not in (-1, it.committed)
         }
+
+    async def _commit(
+        self,
+        group: Group,
+        due: dict[Cursor, int],
+        transaction: groups.TransactionOfProducer | None = None,
+    ) -> None:
         offsets = {cursor.partition: offset for cursor, offset in due.items()}
         await group.commit(offsets, lambda: all(map(self._owns, due)), transaction)
         for cursor, offset in due.items():
             cursor.committed = offset
-        return bool(due)
 
     async def _auto_commit(self) -> None:
         if self.group and self.auto_commit:
             try:
                 async with self._commit_lock:
-                    await self._commit_processed(self.group)
+                    await self._commit(self.group, self._uncommitted())
             except OttlaError as error:
                 log.warning("cannot commit in group %s: %s", self.group.join.group, error)
+
+    async def _commit_regularly(self) -> None:
+        while self.group and self.auto_commit:
+            await asyncio.sleep(COMMIT_INTERVAL)
+            await self._auto_commit()
 
     async def close(self, is_clean: bool) -> None:
         if self.is_closed:
             return
-        if is_clean:
-            self._buffer.mark_processed()
         self.is_closed = True
         self.stop()
-        self._buffer.progress.set()
+        for cursor in self._cursors.values():
+            self._fetcher.stop(cursor)
+        for task in self._tasks[1:]:
+            task.cancel()
         try:
-            if self.group and self._tasks:
-                self._tasks.pop().cancel()
+            if self.group and self._is_member and self._tasks:
                 self.group.state.on_leave(now_ms())
                 self.group.changed()
                 await asyncio.wait(self._tasks, timeout=self.cluster.timeout)
+            else:
+                await self._auto_commit()
         finally:
             for task in self._tasks:
                 task.cancel()
-            for cursor in self._cursors.values():
-                self._buffer.stop(cursor)
+
+
+def _subscription(topics: tuple[str, ...], pattern: str | None) -> groups.Subscription:
+    if not all(isinstance(it, str) for it in topics):
+        raise TypeError("pass each topic as a str argument, or a list as `*topics`")
+    return groups.Subscription(topics=topics, pattern=pattern)
+
+
+def _checked_offset(offset: int) -> int:
+    if not isinstance(offset, int) or not 0 <= offset < 2**63:
+        raise ValueError(f"{offset!r} is not an offset")
+    return offset

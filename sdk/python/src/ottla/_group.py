@@ -1,18 +1,22 @@
 """The requests of a group member: heartbeats and offsets."""
 
 import asyncio
-import time
 import uuid
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
 
+from ._clock import monotonic, now_ms
 from ._cluster import Cluster, backoff
 from ._errors import NotFoundError, OttlaError, PartitionsLostError
 from ._membership import Heartbeat, Membership, Rejection
-from ._runtime import log, wait_for_event
+from ._promise import log, wait_for_event
+from ._types import TopicPartition
 from .v1 import group_service_pb2 as wire
 
 MAX_OFFSETS_PER_COMMIT = 2_000
+
+# Milliseconds.
+SESSION_TIMEOUTS = range(4_000, 1_800_001)
 
 
 class Partition(NamedTuple):
@@ -20,12 +24,12 @@ class Partition(NamedTuple):
     topic_id: bytes
     number: int
 
+    @property
+    def name(self) -> TopicPartition:
+        return TopicPartition(self.topic, self.number)
 
-def now_ms() -> float:
-    """A lease must also expire while the machine is suspended."""
-    if hasattr(time, "CLOCK_BOOTTIME"):
-        return time.clock_gettime(time.CLOCK_BOOTTIME) * 1000
-    return time.monotonic() * 1000
+    def __str__(self) -> str:
+        return f"{self.topic}-{self.number}"
 
 
 def _encode(partitions: Iterable[Partition]) -> list[wire.TopicPartitions]:
@@ -65,7 +69,8 @@ class Group:
                 pauses = backoff()
             except OttlaError as error:
                 log.info("a heartbeat in group %s failed: %s", self.join.group, error)
-                pause, failed_at = 1000 * max(next(pauses), error.retry_after), time.monotonic()
+                self._cluster.last_error = str(error)
+                pause, failed_at = 1000 * max(next(pauses), error.retry_after), monotonic()
                 if rejection := _rejection(error):
                     state.on_rejected(now_ms(), rejection, pause)
                 else:
@@ -75,6 +80,32 @@ class Group:
             finally:
                 self.changed()
 
+    async def watch_session(self) -> None:
+        """Reports why the session has expired, and extends a default one that is too short."""
+        join, state, cluster = self.join, self.state, self._cluster
+        is_default, warn_at = not join.session_timeout_ms, monotonic() + cluster.timeout
+        while True:
+            before, lease = now_ms(), state.lease
+            await asyncio.sleep(1)
+            if (blocked := now_ms() - before) > 2_000 and before < lease < now_ms():
+                log.warning(
+                    "the process was blocked for %.0f s, so its session in group %s may have expired: "
+                    "avoid calls that hold the GIL, or raise session_timeout",
+                    blocked / 1000,
+                    join.group,
+                )
+                # Otherwise the member would get the same record again, indefinitely.
+                if is_default:
+                    needed = min(
+                        round(2 * blocked), join.rebalance_timeout_ms, SESSION_TIMEOUTS[-1]
+                    )
+                    join.session_timeout_ms = max(needed, join.session_timeout_ms, 10_000)
+            elif now_ms() > state.lease and state.phase not in ("idle", "ended"):
+                if monotonic() < warn_at:
+                    continue
+                log.warning("no session in group %s: %s", join.group, cluster.last_error)
+            warn_at = monotonic() + cluster.timeout
+
     async def _send(self, heartbeat: Heartbeat[Partition], since: float) -> None:
         join = self.join
         join.sequence += 1
@@ -83,6 +114,7 @@ class Group:
             member_id=join.member_id,
             member_epoch=heartbeat.epoch,
             sequence=join.sequence,
+            session_timeout_ms=join.session_timeout_ms,
         )
         if not heartbeat.epoch:
             request.CopyFrom(join)
@@ -92,7 +124,7 @@ class Group:
             request.owned.CopyFrom(wire.OwnedPartitions(topics=_encode(heartbeat.owned)))
         if heartbeat.is_leaving:
             setattr(request, "pause" if join.instance_id else "leave", True)
-        address, deadline = await self._route(since), time.monotonic() + self._cluster.timeout
+        address, deadline = await self._route(since), monotonic() + self._cluster.timeout
         response = await self._cluster.send_routed(
             address, request, wire.HeartbeatResponse, self._route, deadline
         )
@@ -126,14 +158,14 @@ class Group:
         transaction: wire.TransactionOfProducer | None,
     ) -> None:
         left, pauses = list(offsets), backoff()
-        deadline = time.monotonic() + self._cluster.timeout
+        deadline = monotonic() + self._cluster.timeout
         while left:
             # The coordinator checks the epoch, but not who owns a partition.
             if not is_owner():
                 raise PartitionsLostError("the member lost its partitions during a commit")
             request = wire.CommitOffsetsRequest(
                 group=self.join.group,
-                member_id=self.join.member_id,
+                member_id=self.join.member_id or None,
                 member_epoch=self.state.epoch,
                 transaction=transaction,
             )

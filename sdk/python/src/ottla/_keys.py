@@ -2,13 +2,14 @@
 
 import asyncio
 from collections.abc import Iterable, Mapping
-from time import monotonic
 from typing import NamedTuple, TypeVar
 
+from ._clock import monotonic
 from ._cluster import Cluster
 from ._errors import ConflictError, OttlaError
 from ._partitioner import partition_for_key
-from ._producer import MAX_EPOCH, METADATA_MAX_AGE
+from ._sender import MAX_EPOCH
+from ._topic_writer import METADATA_MAX_AGE
 from ._types import Appended, ProducerRecord, Record, encode, encode_headers
 from .v1.key_service_pb2 import AppendRequest, AppendResponse, ReadKeyRequest, ReadKeyResponse
 from .v1.log_service_pb2 import ProducerPlace

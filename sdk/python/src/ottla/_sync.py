@@ -1,19 +1,16 @@
 """The synchronous API."""
 
-import concurrent.futures
 import functools
 import inspect
 import math
-import threading
-from collections.abc import Callable, Coroutine, Iterator
-from concurrent.futures import Future
+from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import contextmanager
-from time import monotonic
-from typing import Any, Concatenate, Self
+from typing import Any, Concatenate, Self, Unpack, overload
 
 from ._admin import Admin
 from ._base import (
     POLL_STEP,
+    RECORDS_PER_STEP,
     BaseClient,
     BaseConsumer,
     BaseProducer,
@@ -23,15 +20,21 @@ from ._base import (
     P,
     T,
     factory,
-    stop_on_signals,
 )
-from ._batch import Delivery
+from ._clock import monotonic
 from ._consumer import ConsumerCore
+from ._delivery import Delivery, PendingRecord, SendOptions
+from ._handlers import ProcessRunner, ThreadRunner, in_thread
+from ._job import BaseJob
 from ._keys import KeysCore
 from ._producer import ProducerCore
+from ._promise import Promise
+from ._runtime import result_in_time
+from ._serializers import Serializer
+from ._signals import stop_on_signals
 from ._sync_keys import KeyedTopic
-from ._types import Data, Headers, Position, Record, require_positive
-from ._worker import MIN_TAKE_TIMEOUT, BaseJob, WorkerCore
+from ._types import Data, Position, Record, require_positive
+from ._worker import MIN_TAKE_TIMEOUT, WorkerCore
 from .v1.share_service_pb2 import VERDICT_ACCEPT, VERDICT_REJECT, VERDICT_RELEASE, VERDICT_RETURN
 
 
@@ -54,16 +57,14 @@ class _Resource:
         self._close(error is None)
 
     def _close(self, is_clean: bool) -> None:
-        try:
-            if self._core.cluster.runtime.is_running:
-                self._call(self._core.close(is_clean))
-        finally:
-            if isinstance(self._core, ClientCore):
-                self._core.shut_down()
+        if self._core.cluster.runtime.is_running:
+            self._call(self._core.close(is_clean))
+        elif isinstance(self._core, ClientCore):
+            self._core.shut_down()
 
     def close(self) -> None:
-        """Like the end of a `with` block, but does not commit the last records of a consumer."""
-        self._close(not isinstance(self._core, ConsumerCore))
+        """Has the same effect as the end of a `with` block."""
+        self._close(True)
 
 
 def _method(
@@ -79,61 +80,91 @@ def _method(
 
 
 class Consumer(BaseConsumer, _Resource):
-    """An iterator of records, for one thread at a time. Closing it commits and leaves the group."""
+    """An iterator of records, for one thread at a time. Closing it leaves the group."""
 
     _core: ConsumerCore
     seek = _method(ConsumerCore.seek)
+    seek_to_time = _method(ConsumerCore.seek_to_time)
+    pause = _method(ConsumerCore.pause)
+    resume = _method(ConsumerCore.resume)
+    lag = _method(ConsumerCore.lag)
+    commit = _method(ConsumerCore.commit)
     subscribe = _method(ConsumerCore.subscribe)
 
     def poll(self, timeout: float | None = None, max_records: int = 500) -> list[Record]:
         """Waits for records. Returns none after the timeout, or once the consumer is stopped."""
         require_positive(max_records=max_records)
-        self._core.put_back()
-        return self._poll(timeout, max_records, False)
-
-    def _poll(self, timeout: float | None, max_records: int, is_loop: bool) -> list[Record]:
         deadline = math.inf if timeout is None else monotonic() + timeout
-        if not self._core.is_open:
-            self._call(self._core.open())
-        while not isinstance(found := self._core.take(max_records, is_loop), list):
-            if (left := deadline - monotonic()) <= 0:
-                return []
-            concurrent.futures.wait([found], timeout=min(left, POLL_STEP))
-        return found
+        while self._wait_for_records(deadline):
+            if records := self._core.buffer.take(max_records):
+                return records
+        return []
 
     def __iter__(self) -> Iterator[Record]:
-        self._core.put_back()
-        while found := self._core.take(1, True):
-            yield from found if isinstance(found, list) else self._poll(None, 1, True)
+        while self._wait_for_records(math.inf):
+            yield from self._core.buffer.iterate(RECORDS_PER_STEP, math.inf)
 
-    def commit(self) -> None:
-        """Commits all records that were returned so far."""
-        self._call(self._core.commit())
+    def _wait_for_records(self, deadline: float) -> bool:
+        core = self._core
+        if not core.is_open:
+            self._call(core.open())
+        while core.start_request():
+            if core.listener.events:
+                self._run_callbacks()
+            elif core.buffer.is_ready:
+                return True
+            elif (left := deadline - monotonic()) > 0:
+                core.buffer.waiter.wait(min(left, POLL_STEP))
+            else:
+                break
+        return False
+
+    def _run_callbacks(self) -> None:
+        while self._core.listener.events:
+            with self._core.listener.call_next() as result:
+                if inspect.isawaitable(result):
+                    raise TypeError("an async callback needs AsyncClient")
+
+    def _close(self, is_clean: bool) -> None:
+        try:
+            self._core.prepare_close()
+            self._run_callbacks()
+        finally:
+            super()._close(is_clean)
 
 
 class Producer(BaseProducer, _Resource):
     """Writes each record once, in order per partition. Closing it flushes."""
 
     _core: ProducerCore
-    flush = _method(ProducerCore.flush)
 
+    @overload
+    def send(self, topic: str, value: Data, **options: Unpack[SendOptions]) -> Delivery: ...
+
+    @overload
     def send(
         self,
         topic: str,
-        value: Data,
+        value: T | None,
         *,
-        key: Data = None,
-        headers: Headers | None = None,
-        partition: int | None = None,
-        timestamp_ms: int | None = None,
-    ) -> Delivery:
-        """Adds a record to a batch. Waits only for a topic's metadata, and while the buffer is full."""
-        while not isinstance(
-            result := self._core.append(topic, value, key, headers, partition, timestamp_ms),
-            Delivery,
-        ):
-            result.result()
-        return result
+        serializer: Serializer[T],
+        **options: Unpack[SendOptions],
+    ) -> Delivery: ...
+
+    def send(self, topic: str, value: object, **options: Any) -> Delivery:
+        """Buffers a record, and waits only while the buffer is full. See `SendOptions`."""
+        record = PendingRecord(topic, value, **options)
+        if admission := self._core.append(record):
+            try:
+                admission.wait(self._limit(record.timeout))
+            finally:
+                self._core.withdraw(record)
+            admission.result()
+        return Delivery(record)
+
+    def flush(self, timeout: float | None = None) -> None:
+        """Waits for all records sent so far. Raises a failure that no delivery has raised yet."""
+        self._core.cluster.runtime.call(self._core.flush(), self._limit(timeout))
 
     @contextmanager
     def transaction(self, consumer: Consumer | None = None) -> Iterator[None]:
@@ -183,11 +214,11 @@ class Worker(BaseWorker, _Resource):
         timeout = None if timeout is None else max(timeout, MIN_TAKE_TIMEOUT)
         taker = self._core.take()
         try:
-            lease = taker.result(timeout)
-        except BaseException as error:
+            taker.wait(timeout)
+            taker.settle(None)
+            lease = taker.result()
+        except BaseException:
             self._core.abandon(taker)
-            if isinstance(error, TimeoutError):
-                return None
             raise
         return Job(self._core, lease) if lease else None
 
@@ -196,42 +227,65 @@ class Worker(BaseWorker, _Resource):
             yield job
 
     def run(
-        self, handler: Callable[[Job], object], *, concurrency: int = 1, handle_signals: bool = True
+        self,
+        handler: Callable[[Job], object],
+        *,
+        concurrency: int = 1,
+        time_limit: float | None = None,
+        processes: bool = False,
+        handle_signals: bool = True,
     ) -> None:
         """Processes jobs in threads until `stop`, SIGTERM or SIGINT, finishes those, and closes.
 
         A job is accepted if the handler returns, and retried if it raises anything but `Reject` or
         `Postpone`.
+
+        Args:
+            time_limit: Seconds after which a job fails. Its process is killed, but a thread runs on.
+            processes: Runs the handler in child processes, which must be able to import it.
+            handle_signals: Stops on SIGTERM and SIGINT. The application's own handlers still run.
         """
-        require_positive(concurrency=concurrency)
+        require_positive(
+            concurrency=concurrency, time_limit=1 if time_limit is None else time_limit
+        )
+        kind = ProcessRunner if processes else ThreadRunner
+        runners = [kind(handler, time_limit) for _ in range(concurrency)]
+        with self, stop_on_signals(self.stop, handle_signals), self._start(runners) as ends:
+            for ended in ends:
+                # Python runs a signal handler only when the main thread wakes up.
+                while not ended.wait(POLL_STEP):
+                    pass
 
-        def work(ended: Future[None]) -> None:
-            try:
-                for job in self:
+    @contextmanager
+    def _start(
+        self, runners: Sequence[ThreadRunner | ProcessRunner]
+    ) -> Iterator[list[Promise[None]]]:
+        """Gives each runner a thread. The block waits for their ends."""
+        try:
+            ends = [in_thread(functools.partial(self._work, it)) for it in runners]
+            yield ends
+        except BaseException:
+            self.stop()
+            for runner in runners:
+                runner.abort()
+            raise
+        for ended in ends:
+            ended.result()
+
+    def _work(self, runner: ThreadRunner | ProcessRunner) -> None:
+        try:
+            while not self._core.is_stopped:
+                runner.prepare()
+                if job := self.take():
                     try:
-                        result = handler(job)
-                    except Exception as error:  # noqa: BLE001
-                        job._conclude(error)
-                        continue
-                    if inspect.isawaitable(result):
+                        job._conclude(runner.run(job))
+                    except TypeError:
+                        # The worker is misconfigured, which must not use up a delivery.
                         job.postpone(0)
-                        raise TypeError("an async handler needs AsyncClient")
-                    job._conclude(None)
-                ended.set_result(None)
-            except BaseException as error:  # noqa: BLE001
-                self.stop()
-                ended.set_exception(error)
-
-        with self, stop_on_signals(self._core, handle_signals):
-            ends: list[Future[None]] = [Future() for _ in range(concurrency)]
-            for ended in ends:
-                # Daemons, so that a second signal ends the process despite a stuck handler.
-                threading.Thread(target=work, args=[ended], daemon=True).start()
-            # Python runs a signal handler only when the main thread wakes up.
-            while concurrent.futures.wait(ends, POLL_STEP).not_done:
-                pass
-            for ended in ends:
-                ended.result()
+                        raise
+        finally:
+            self.stop()
+            runner.close()
 
 
 class Client(BaseClient, _Resource):
@@ -242,12 +296,35 @@ class Client(BaseClient, _Resource):
     consumer = factory(ConsumerCore, Consumer)
     worker = factory(WorkerCore, Worker)
 
+    @overload
+    def send(self, topic: str, value: Data, **options: Unpack[SendOptions]) -> Position: ...
+
+    @overload
     def send(
-        self, topic: str, value: Data, *, key: Data = None, headers: Headers | None = None
-    ) -> Position:
-        """Writes a record, and waits until all in-sync replicas have it."""
-        delivery = Producer(self._core.producer).send(topic, value, key=key, headers=headers)
-        return delivery.result()
+        self,
+        topic: str,
+        value: T | None,
+        *,
+        serializer: Serializer[T],
+        **options: Unpack[SendOptions],
+    ) -> Position: ...
+
+    def send(self, topic: str, value: object, **options: Any) -> Position:
+        """Writes a record, and waits until all in-sync replicas have it. See `SendOptions`."""
+        record = PendingRecord(topic, value, **options)
+        deadline = monotonic() + (
+            self._core.send_timeout if record.timeout is None else record.timeout
+        )
+        if admission := self._core.producer.append(record):
+            try:
+                admission.wait(deadline - monotonic())
+            finally:
+                self._core.producer.withdraw(record)
+            admission.result()
+        record.wait(deadline - monotonic())
+        record.is_reported = True
+        offset = result_in_time(record)
+        return Position(topic, record.partition, offset)
 
     def keys(self, topic: str) -> KeyedTopic:
         """Returns a handle for reads by key and conditional appends."""

@@ -1,11 +1,12 @@
 """The transactions of one producer."""
 
-from time import monotonic
+import asyncio
 
+from ._clock import monotonic
 from ._consumer import ConsumerCore
 from ._errors import OttlaError
 from ._producer import ProducerCore
-from ._runtime import log
+from ._promise import log
 from ._types import milliseconds
 from .v1 import transaction_service_pb2 as wire
 from .v1.group_service_pb2 import TransactionOfProducer
@@ -14,10 +15,12 @@ from .v1.log_service_pb2 import ProducerPlace
 
 class Transactions:
     def __init__(self, producer: ProducerCore) -> None:
-        self._producer, self._id = producer, producer.transactional_id
+        self._producer, self._id = producer, producer.sender.transactional_id
         self._identity: wire.ProducerIdentity | None = None
         # The coordinator has this identity, and no open transaction.
         self._is_settled = False
+        # An abort outlives a cancelled caller, and must end before the next transaction begins.
+        self._lock = asyncio.Lock()
 
     async def _initialize(self) -> wire.ProducerIdentity:
         """Also aborts an open transaction, and fences its writes in flight."""
@@ -39,7 +42,8 @@ class Transactions:
 
     async def begin(self) -> None:
         try:
-            identity = self._is_settled and self._identity or await self._initialize()
+            async with self._lock:
+                identity = self._is_settled and self._identity or await self._initialize()
         except OttlaError as error:
             error.indefinite = False
             raise
@@ -54,14 +58,14 @@ class Transactions:
         producer.stop_accepting()
         try:
             await producer.flush()
-            if producer.first_error:
-                raise producer.first_error
+            if producer.sender.first_error:
+                raise producer.sender.first_error
             transaction = TransactionOfProducer(
                 transactional_id=self._id,
                 producer_id=identity.producer_id,
                 producer_epoch=identity.producer_epoch,
             )
-            has_offsets = consumer and await consumer.commit(transaction)
+            has_offsets = consumer and await consumer.commit_delivered(transaction)
         except OttlaError as error:
             # Whatever was written, the transaction will not commit.
             error.indefinite = False
@@ -70,7 +74,7 @@ class Transactions:
             request = wire.EndTransactionRequest(
                 transactional_id=self._id, producer=identity, commit=True
             )
-            deadline = monotonic() + producer.delivery_timeout
+            deadline = monotonic() + producer.sender.delivery_timeout
             ended = await producer.cluster.call(
                 request, wire.EndTransactionResponse, deadline=deadline
             )
@@ -84,7 +88,8 @@ class Transactions:
         if consumer:
             consumer.rewind()
         try:
-            if self._identity and not self._is_settled:
-                await self._initialize()
+            async with self._lock:
+                if self._identity and not self._is_settled:
+                    await self._initialize()
         except OttlaError as error:
             log.warning("cannot abort the transaction of %s; it will time out: %s", self._id, error)

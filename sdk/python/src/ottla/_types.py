@@ -1,10 +1,13 @@
 """The values that applications pass and receive."""
 
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import KW_ONLY, dataclass
 from typing import Any, NamedTuple
 
+from ._serializers import Serializer, T
+from ._tracing import process_span
 from .v1 import types_pb2
 
 Data = bytes | str | None
@@ -72,6 +75,18 @@ class Record:
         """Parses the value as JSON."""
         return json.loads(self.text())
 
+    def decode(self, serializer: Serializer[T]) -> T:
+        """Deserializes the value, which must not be null."""
+        if self.value is None:
+            raise ValueError(f"{self!r} has no value")
+        return serializer.decode(self.value)
+
+    @contextmanager
+    def span(self) -> Iterator[None]:
+        """Runs a block in an OpenTelemetry span that continues the producer's trace."""
+        with process_span(self.topic, self.partition, self.offset, self.headers):
+            yield
+
     def __repr__(self) -> str:
         return f"<{type(self).__name__} {self.topic}-{self.partition} at {self.offset}>"
 
@@ -104,7 +119,7 @@ def encode(data: object) -> bytes | None:
 
 
 def encode_headers(headers: Headers) -> list[dict[str, bytes | None]]:
-    # Slicing rejects an iterator, which a second attempt would find empty.
+    # Slicing rejects an iterator, which a repeated update would find empty.
     pairs = headers.items() if isinstance(headers, Mapping) else headers[:]
     return [
         {"name": it.encode(errors="surrogateescape"), "value": encode(data)} for it, data in pairs

@@ -5,9 +5,9 @@ import math
 from collections.abc import Callable, Iterable
 from copy import deepcopy
 from functools import reduce
-from time import monotonic
 from typing import Generic, TypeVar
 
+from ._clock import monotonic
 from ._cluster import backoff
 from ._errors import ConflictError
 from ._keys import Key, KeysCore, Page, encode_append, encode_key

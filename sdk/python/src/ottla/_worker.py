@@ -6,14 +6,13 @@ import itertools
 import queue
 from collections import deque
 from collections.abc import Iterable, Mapping
-from concurrent.futures import Future
 from dataclasses import dataclass
-from time import monotonic
 
+from ._clock import monotonic
 from ._cluster import Cluster, backoff
 from ._errors import ClosedError, DeadlineExceededError, LeaseLostError, OttlaError, from_message
-from ._runtime import log, promise, wait_for_event
-from ._types import Filter, Record, encode_filters, milliseconds
+from ._promise import Promise, log, wait_for_event
+from ._types import Filter, encode_filters, milliseconds
 from .v1 import share_service_pb2 as wire
 
 # Seconds. No job is prefetched, so a take needs a round trip.
@@ -21,18 +20,6 @@ MIN_TAKE_TIMEOUT = 0.25
 
 RENEWALS_PER_LEASE = 3
 MAX_CAUSE_CHARACTERS = 1_000
-
-
-class Reject(Exception):
-    """Raised by a handler to make its job a dead letter without retries."""
-
-
-class Postpone(Exception):
-    """Raised by a handler to delay its job without using up a delivery."""
-
-    def __init__(self, seconds: float) -> None:
-        super().__init__(seconds)
-        self.seconds = seconds
 
 
 @dataclass(eq=False)
@@ -62,7 +49,7 @@ class Lease:
 @dataclass
 class Pending:
     settlement: wire.Settlement
-    result: Future[None]
+    result: Promise[None]
     timer: asyncio.TimerHandle
     attempts: int = 0
 
@@ -95,10 +82,10 @@ class WorkerCore:
         self._start = wire.WorkStart(
             group=queue_name, topics=topics, temporary=bindings, lease_ms=milliseconds(lease)
         )
-        self._joined: Future[None] = promise()
+        self._joined: Promise[None] = Promise()
         self._task: asyncio.Task[None] | None = None
         self._requests: queue.SimpleQueue[bytes | None] | None = None
-        self._takers: deque[Future[Lease | None]] = deque()
+        self._takers: deque[Promise[Lease | None]] = deque()
         self._leases: dict[int, Lease] = {}
         self._pending: dict[int, Pending] = {}
         self._unsent: list[wire.Settlement] = []
@@ -111,46 +98,46 @@ class WorkerCore:
 
     async def open(self) -> None:
         self._connect()
-        await asyncio.wrap_future(self._joined)
+        await self._joined
 
     def _connect(self) -> None:
         if not self._task and not self._error:
-            self._task = self.cluster.runtime.spawn(self._run())
+            self._task = self.cluster.runtime.spawn(self._run(), self._fail)
+            self.cluster.runtime.spawn(self.cluster.warn_if_missing(self._start.topics))
 
-    def take(self) -> Future[Lease | None]:
+    def take(self) -> Promise[Lease | None]:
         """Requests one job, from any thread. The result is None once the worker is stopped."""
-        taker: Future[Lease | None] = Future()
+        taker: Promise[Lease | None] = Promise()
         if self.is_stopped:
-            taker.set_result(None)
+            taker.settle(None)
         else:
-            self.cluster.runtime.check()
+            self.cluster.runtime.ensure_running()
             self.cluster.runtime.soon(self._enqueue, taker)
         return taker
 
-    def abandon(self, taker: Future[Lease | None]) -> None:
+    def abandon(self, taker: Promise[Lease | None]) -> None:
         """Ends a take, and returns a job that has just arrived for it."""
-        if not taker.cancel() and not taker.exception() and (lease := taker.result()):
+        if not taker.settle(None) and isinstance(lease := taker.outcome, Lease):
             self.settle(lease.settlement(wire.VERDICT_RETURN))
 
-    def _enqueue(self, taker: Future[Lease | None]) -> None:
-        self._takers = deque(it for it in [*self._takers, taker] if not it.cancelled())
+    def _enqueue(self, taker: Promise[Lease | None]) -> None:
+        self._takers = deque(it for it in [*self._takers, taker] if not it.is_done)
         self._connect()
         self._schedule()
 
-    def settle(self, settlement: wire.Settlement) -> Future[None]:
+    def settle(self, settlement: wire.Settlement) -> Promise[None]:
         """Callable from any thread."""
-        self.cluster.runtime.check()
-        result: Future[None] = promise()
+        self.cluster.runtime.ensure_running()
+        result: Promise[None] = Promise()
         self.cluster.runtime.soon(self._settle, settlement, result)
         return result
 
-    def _settle(self, settlement: wire.Settlement, result: Future[None]) -> None:
+    def _settle(self, settlement: wire.Settlement, result: Promise[None]) -> None:
         number = settlement.correlation_id
         if self._error or not self._leases.pop(number - 1, None):
-            return result.set_exception(
-                self._error
-                or LeaseLostError("the job was settled already, or its lease has expired")
-            )
+            lost = LeaseLostError("the job was settled already, or its lease has expired")
+            result.settle(self._error or lost)
+            return
         late = DeadlineExceededError("a settlement got no response", indefinite=True)
         timer = asyncio.get_running_loop().call_later(
             self.cluster.timeout, self._resolve, number, late
@@ -167,18 +154,15 @@ class WorkerCore:
         # A settlement and a take in one message cost the cluster one write.
         asyncio.get_running_loop().call_soon(self._flush)
 
-    def _next_taker(self) -> Future[Lease | None] | None:
+    def _hand_over(self, lease: Lease) -> bool:
         while self._takers:
-            if (taker := self._takers.popleft()).set_running_or_notify_cancel():
-                return taker
-        return None
+            if self._takers.popleft().settle(lease):
+                return True
+        return False
 
     def _flush(self) -> None:
-        while (self.is_stopped or self._error) and (taker := self._next_taker()):
-            if self.is_stopped:
-                taker.set_result(None)
-            else:
-                taker.set_exception(self._error)
+        while (self.is_stopped or self._error) and self._takers:
+            self._takers.popleft().settle(None if self.is_stopped else self._error)
         credit, unsent, self._unsent = max(0, len(self._takers) - self._credit), self._unsent, []
         if self._requests and (credit or unsent):
             self._requests.put(
@@ -200,7 +184,7 @@ class WorkerCore:
                 if self._requests:
                     pauses, self._requests = backoff(), None
                     next(pauses)
-                if not error.retriable or not self._joined.done() and monotonic() > deadline:
+                if not error.retriable or not self._joined.is_done and monotonic() > deadline:
                     return self._fail(error)
                 if not self._has_sent_close:
                     (log.info if address else log.warning)(
@@ -219,8 +203,7 @@ class WorkerCore:
                 if not self._requests:
                     self._requests, self._credit = requests, 0
                     self._unsent = [it.settlement for it in self._pending.values()]
-                    if not self._joined.done():
-                        self._joined.set_result(None)
+                    self._joined.settle(None)
                 if response.lease_ms:
                     self._renew(response.lease_ms / 1000 / RENEWALS_PER_LEASE)
                 for it in response.settled:
@@ -235,10 +218,8 @@ class WorkerCore:
         self._credit -= 1
         lease = Lease(job, next(self._numbers))
         self._leases[lease.number] = lease
-        if not self.is_stopped and (taker := self._next_taker()):
-            taker.set_result(lease)
-        elif not self._has_sent_close:
-            self._settle(lease.settlement(wire.VERDICT_RETURN), promise())
+        if (self.is_stopped or not self._hand_over(lease)) and not self._has_sent_close:
+            self._settle(lease.settlement(wire.VERDICT_RETURN), Promise())
 
     def _renew(self, interval: float) -> None:
         if self._renewal:
@@ -253,17 +234,14 @@ class WorkerCore:
             if error:
                 # An earlier attempt may be what ended the lease.
                 error.indefinite |= pending.attempts > 1
-                pending.result.set_exception(error)
-            else:
-                pending.result.set_result(None)
+            pending.result.settle(error)
             self._settled.set()
         elif isinstance(error, LeaseLostError) and (lease := self._leases.pop(number, None)):
             lease.is_lost = True
 
     def _fail(self, error: OttlaError) -> None:
         self._error, self._requests = self._error or error, None
-        if not self._joined.done():
-            self._joined.set_exception(error)
+        self._joined.settle(error)
         for running in self._renewal, self._task:
             if running:
                 running.cancel()
@@ -279,7 +257,7 @@ class WorkerCore:
         try:
             for lease in list(self._leases.values()):
                 cause = "the worker closed" if is_clean else "the worker failed"
-                self._settle(lease.settlement(wire.VERDICT_RELEASE, cause, 0), promise())
+                self._settle(lease.settlement(wire.VERDICT_RELEASE, cause, 0), Promise())
             while self._pending:
                 await wait_for_event(self._settled, None)
             if self._requests and self._task:
@@ -289,46 +267,3 @@ class WorkerCore:
                 await asyncio.wait([self._task], timeout=self.cluster.timeout)
         finally:
             self._fail(ClosedError("the worker is closed"))
-
-
-class BaseJob(Record):
-    """A leased record. `deliveries` includes this one."""
-
-    def __init__(self, worker: WorkerCore, lease: Lease) -> None:
-        super().__init__(lease.job.topic, lease.job.partition, lease.job.record)
-        self.deliveries = lease.job.deliveries
-        self._worker, self._lease, self._is_settled = worker, lease, False
-
-    @property
-    def is_lost(self) -> bool:
-        """Whether the lease is known to have ended. A long handler can then give up."""
-        return self._lease.is_lost
-
-    def _settle(
-        self, verdict: wire.Verdict, cause: str = "", delay: float | None = None
-    ) -> Future[None]:
-        settlement = self._lease.settlement(verdict, cause, delay)
-        self._is_settled = True
-        return self._worker.settle(settlement)
-
-    def _conclude(self, error: Exception | None) -> None:
-        """Settles the job by the outcome of its handler, without waiting."""
-
-        def report(result: Future[None]) -> None:
-            if result.exception():
-                log.warning("%r may run again: %s", self, result.exception())
-
-        if error and not isinstance(error, Reject | Postpone):
-            log.error("the handler of %r failed", self, exc_info=error)
-        match error:
-            case _ if self._is_settled:
-                return
-            case None:
-                result = self._settle(wire.VERDICT_ACCEPT)
-            case Reject():
-                result = self._settle(wire.VERDICT_REJECT, str(error))
-            case Postpone():
-                result = self._settle(wire.VERDICT_RETURN, delay=error.seconds)
-            case _:
-                result = self._settle(wire.VERDICT_RELEASE, f"{type(error).__name__}: {error}")
-        result.add_done_callback(report)
