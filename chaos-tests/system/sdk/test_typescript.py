@@ -55,6 +55,15 @@ def project(tmp_path_factory):
     return folder
 
 
+@pytest.fixture(scope="module")
+def tools(tmp_path_factory):
+    """The folder with the commands of Jest and esbuild."""
+    folder = tmp_path_factory.mktemp("tools")
+    flags = "--no-audit", "--prefer-offline", "--ignore-scripts", f"--prefix={folder}"
+    run("npm", "install", *flags, "jest@30.2.0", "esbuild@0.25.10", timeout=BUILD_TIMEOUT)
+    return folder / "node_modules/.bin"
+
+
 def test_the_node_tests_pass():
     for package in PACKAGES:
         build(package)
@@ -64,17 +73,47 @@ def test_the_node_tests_pass():
 
 def test_the_examples_of_the_readme_run(project, stack):
     cluster = stack.enter_context(Cluster(secure=True, binary=binary()))
-    write, read, work, copy, keys = (
+    write, read, typed, work, handler, copy, keys = (
         save(project / f"example-{number}.mjs", code)
         for number, code in enumerate(blocks("typescript", "js"))
     )
-    for example in write, read, copy:
+    for example in write, read, typed, copy:
         assert not run("node", example, env=os.environ | cluster.env).stderr
     assert run("node", keys, env=os.environ | cluster.env).stdout.split() == ["100", "-70"]
     worker = stack.enter_context(LineProcess(["node", work], env=cluster.env))
     assert len(set(worker.take(1_001))) == 1_001
     stop(worker)
     assert worker.returncode == 0
+    code = f"""import {{ Client }} from "ottla";
+        await new Client().worker("prices").run(new URL("{handler.as_uri()}"));"""
+    threads = LineProcess(["node", save(project / "threads.mjs", code)], env=cluster.env)
+    assert stack.enter_context(threads).next() == 'baking {"pizza":9}'
+
+
+def test_the_packages_load_in_default_jest(project, tools):
+    code = """const { Client, NotFoundError } = require("ottla");
+        const { Cluster } = require("ottla-testing");
+        test("a record is read", async () => {
+          const cluster = await Cluster.start();
+          const client = new Client({ bootstrap: cluster.bootstrap });
+          await expect(client.describeTopic("t")).rejects.toThrow(NotFoundError);
+          await client.createTopic("t");
+          await client.producer({ compression: "gzip" }).send("t", "a");
+          const [record] = await client.consumer("t", { group: "g" }).poll();
+          expect(record.text()).toBe("a");
+          await client.close();
+          await cluster.close();
+        }, 120_000);"""
+    run(tools / "jest", save(project / "jest.spec.js", code), cwd=project)
+
+
+def test_a_minified_bundle_runs_and_keeps_the_names_of_errors(project, tools, node, tmp_path):
+    code = """import { Client } from "ottla";
+        await new Client().describeTopic("missing").catch((error) => console.log(error.name));"""
+    bundle = tmp_path / "bundle.mjs"
+    flags = "--bundle", "--minify", "--format=esm", "--platform=node", f"--outfile={bundle}"
+    run(tools / "esbuild", save(project / "entry.mjs", code), *flags)
+    assert run("node", bundle, env=os.environ | node.env).stdout == "NotFoundError\n"
 
 
 def test_the_examples_match_the_installed_types(project):

@@ -1,12 +1,11 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { Fixture, type Event } from "./fixture.js";
 
 export { ClusterError } from "./fixture.js";
 
-const BUNDLED = new URL(`../bin/${process.platform}-${process.arch}/ottla`, import.meta.url);
+const BUNDLED = join(__dirname, `../bin/${process.platform}-${process.arch}/ottla`);
 
 // Test machines often have little free space.
 const DEFAULT_OPTIONS = { disk_refuse_free_bytes: 0, disk_alert_free_bytes: 0 };
@@ -40,13 +39,7 @@ export class Cluster implements AsyncDisposable {
 
   /** Starts the nodes, and waits until they are ready. */
   static async start(settings: ClusterOptions = {}): Promise<Cluster> {
-    const {
-      nodes = 1,
-      secure,
-      options,
-      binary = process.env.OTTLA || fileURLToPath(BUNDLED),
-      ...rest
-    } = settings;
+    const { nodes = 1, secure, options, binary = process.env.OTTLA || BUNDLED, ...rest } = settings;
     const [unknown] = Object.keys(rest);
     if (unknown !== undefined) throw new TypeError(`unknown option \`${unknown}\``);
     const env = Object.fromEntries(

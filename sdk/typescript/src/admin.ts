@@ -12,6 +12,7 @@ import {
   type ShareGroupOptions,
 } from "./generated/ottla/v1/share_service_pb.js";
 import { TopicService, type DescribeTopicResponse } from "./generated/ottla/v1/topic_service_pb.js";
+import { withNestedToJson, withToJson } from "./json.js";
 import { toError } from "./status.js";
 import { request, type Request } from "./transport.js";
 import { rejectUnknown, requireIntegers, requireName } from "./validate.js";
@@ -107,19 +108,25 @@ export class Admin {
   }
 
   /** Returns the names of the topics that the user may describe. */
-  async listTopics({ signal }: Cancellable = {}): Promise<string[]> {
+  async listTopics({ signal, ...rest }: Cancellable = {}): Promise<string[]> {
+    this.cluster.log.warnUnknown("listTopics", rest);
     const { topics } = await this.cluster.call(request(TOPICS.listTopics, {}), { signal });
     return topics.map((it) => it.name);
   }
 
   /** Returns a topic's partitions and its effective options. */
-  describeTopic(name: string, { signal }: Cancellable = {}): Promise<DescribeTopicResponse> {
-    return this.cluster.describeTopic(name, signal);
+  async describeTopic(
+    name: string,
+    { signal, ...rest }: Cancellable = {},
+  ): Promise<DescribeTopicResponse> {
+    this.cluster.log.warnUnknown("describeTopic", rest);
+    return withNestedToJson(await this.cluster.describeTopic(name, signal));
   }
 
   /** Returns the offset after the last committed record of each partition. */
-  async endOffsets(topic: string, { signal }: Cancellable = {}): Promise<bigint[]> {
-    const { partitions } = (await this.describeTopic(topic, { signal })).topic!;
+  async endOffsets(topic: string, { signal, ...rest }: Cancellable = {}): Promise<bigint[]> {
+    this.cluster.log.warnUnknown("endOffsets", rest);
+    const { partitions } = (await this.cluster.describeTopic(topic, signal)).topic!;
     const ends = partitions.map(({ partition }) => {
       const sent = request(LogService.method.listOffsets, {
         topic,
@@ -128,11 +135,16 @@ export class Admin {
       });
       return this.cluster.call(sent, { route: this.cluster.leader(topic, partition), signal });
     });
-    return (await Promise.all(ends)).map((it) => it.offset);
+    return withToJson((await Promise.all(ends)).map((it) => it.offset));
   }
 
   /** Sets the given options of a topic. */
-  async alterTopic(name: string, config: TopicConfig, { signal }: Cancellable = {}): Promise<void> {
+  async alterTopic(
+    name: string,
+    config: TopicConfig,
+    { signal, ...rest }: Cancellable = {},
+  ): Promise<void> {
+    this.cluster.log.warnUnknown("alterTopic", rest);
     const set = encodeConfig(config);
     const unset = Object.keys(config).filter((it) => config[it] === null);
     await this.#changeTopic(
@@ -142,14 +154,20 @@ export class Admin {
   }
 
   /** Adds partitions. New records of existing keys may then go to another partition. */
-  async createPartitions(name: string, total: number, { signal }: Cancellable = {}): Promise<void> {
+  async createPartitions(
+    name: string,
+    total: number,
+    { signal, ...rest }: Cancellable = {},
+  ): Promise<void> {
+    this.cluster.log.warnUnknown("createPartitions", rest);
     await this.#changeTopic(
       (requestId) => request(TOPICS.createPartitions, { name, partitions: total, requestId }),
       signal,
     );
   }
 
-  async deleteTopic(name: string, { signal }: Cancellable = {}): Promise<void> {
+  async deleteTopic(name: string, { signal, ...rest }: Cancellable = {}): Promise<void> {
+    this.cluster.log.warnUnknown("deleteTopic", rest);
     await this.#changeTopic(
       (requestId) => request(TOPICS.deleteTopic, { name, requestId }),
       signal,
@@ -158,7 +176,16 @@ export class Admin {
 
   /** Creates a queue if necessary, and sets the given options. */
   async configureQueue(name: string, options: QueueOptions = {}): Promise<void> {
-    const { topics = [], overflow, keepMs, ttlMs, idleTimeoutMs, signal, ...rest } = options;
+    const {
+      topics = [],
+      overflow,
+      keepMs,
+      ttlMs,
+      idleTimeoutMs,
+      beginWithinMs,
+      signal,
+      ...rest
+    } = options;
     rejectUnknown(
       Object.fromEntries(
         Object.entries(rest).filter(([it]) => !(it in ShareGroupOptionsSchema.field)),
@@ -177,9 +204,10 @@ export class Admin {
         keepMs: long(keepMs),
         ttlMs: long(ttlMs),
         idleTimeoutMs: long(idleTimeoutMs),
+        beginWithinMs: long(beginWithinMs),
       },
     };
-    for (const topic of change.topics) await this.describeTopic(topic, { signal });
+    for (const topic of change.topics) await this.cluster.describeTopic(topic, signal);
     await this.#changeQueue(
       (fencingToken) => request(QUEUES.alterShareGroup, { ...change, fencingToken }),
       signal,
@@ -191,10 +219,11 @@ export class Admin {
     name: string,
     topic: string,
     filters: readonly Filter[] = [],
-    { replace, signal }: Cancellable & { replace?: boolean } = {},
+    { replace, signal, ...rest }: Cancellable & { replace?: boolean } = {},
   ): Promise<void> {
+    this.cluster.log.warnUnknown("bindQueue", rest);
     const change = { group: name, topic, add: encodeFilters(filters), replace };
-    await this.describeTopic(topic, { signal });
+    await this.cluster.describeTopic(topic, signal);
     await this.#changeQueue(
       (fencingToken) => request(QUEUES.bindShareGroup, { ...change, fencingToken }),
       signal,
@@ -206,8 +235,9 @@ export class Admin {
     name: string,
     topic: string,
     filters?: readonly Filter[],
-    { signal }: Cancellable = {},
+    { signal, ...rest }: Cancellable = {},
   ): Promise<void> {
+    this.cluster.log.warnUnknown("unbindQueue", rest);
     const change = {
       group: name,
       topic,
@@ -240,13 +270,16 @@ export class Admin {
   /** Returns a queue's options and bindings, and its counts in `group`. */
   async describeQueue(
     name: string,
-    { signal }: Cancellable = {},
+    { signal, ...rest }: Cancellable = {},
   ): Promise<DescribeShareGroupResponse> {
-    return this.cluster.call(request(QUEUES.describeShareGroup, { group: name }), { signal });
+    this.cluster.log.warnUnknown("describeQueue", rest);
+    const sent = request(QUEUES.describeShareGroup, { group: name });
+    return withNestedToJson(await this.cluster.call(sent, { signal }));
   }
 
   /** Returns the names of all queues. Fails rather than omit those of a missing node. */
-  async listQueues({ signal }: Cancellable = {}): Promise<string[]> {
+  async listQueues({ signal, ...rest }: Cancellable = {}): Promise<string[]> {
+    this.cluster.log.warnUnknown("listQueues", rest);
     const sent = request(QUEUES.listShareGroups, {});
     const deadline = this.cluster.deadline();
     const nextDelay = backoff();
@@ -273,7 +306,12 @@ export class Admin {
   }
 
   /** Cancels the queue's jobs from a topic, except leased ones. Returns their number. */
-  async purgeQueue(name: string, topic: string, { signal }: Cancellable = {}): Promise<number> {
+  async purgeQueue(
+    name: string,
+    topic: string,
+    { signal, ...rest }: Cancellable = {},
+  ): Promise<number> {
+    this.cluster.log.warnUnknown("purgeQueue", rest);
     const change = { group: name, topic, requestId: randomBytes(8).readBigUInt64LE() };
     const { cancelled } = await this.#changeQueue(
       (fencingToken) => request(QUEUES.cancelJobs, { ...change, fencingToken }),
@@ -283,7 +321,8 @@ export class Admin {
   }
 
   /** Deletes a queue that has no workers. Its topics stay. */
-  async deleteQueue(name: string, { signal }: Cancellable = {}): Promise<void> {
+  async deleteQueue(name: string, { signal, ...rest }: Cancellable = {}): Promise<void> {
+    this.cluster.log.warnUnknown("deleteQueue", rest);
     try {
       await this.#changeQueue(
         (fencingToken) => request(QUEUES.deleteShareGroup, { group: name, fencingToken }),

@@ -129,3 +129,29 @@ export function backoff(): () => number {
     return delayMs;
   };
 }
+
+/** Ends the wait after a time. The work itself continues. */
+export function withTimeout<T>(
+  work: Promise<T>,
+  timeoutMs: number | undefined,
+  expired: () => Error,
+): Promise<T> {
+  if (timeoutMs === undefined) return work;
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(() => reject(expired()), Math.max(0, timeoutMs));
+    void work.then(resolve, reject).finally(() => clearTimeout(timer));
+  });
+}
+
+const TIMEOUT_STEPS = 30;
+
+/** Like `setTimeout`, but a blocked event loop uses up only one step. Cancel it with `clearInterval`. */
+export function setSteppedTimeout(callback: () => void, timeoutMs: number): NodeJS.Timeout {
+  let steps = 0;
+  const timer = setInterval(() => {
+    if (++steps < TIMEOUT_STEPS) return;
+    clearInterval(timer);
+    callback();
+  }, timeoutMs / TIMEOUT_STEPS);
+  return timer;
+}

@@ -1,13 +1,14 @@
 import { Admin } from "./admin.js";
 import { Cluster } from "./cluster.js";
-import { Consumer, type ConsumerOptions } from "./consumer/consumer.js";
-import { credentialsFromEnv, type Credentials } from "./credentials.js";
+import { Consumer } from "./consumer/consumer.js";
+import type { ConsumerOptions } from "./consumer/options.js";
+import type { Credentials } from "./credentials.js";
 import { ClosedError } from "./errors.js";
 import { KeyedTopic } from "./keys/keyed-topic.js";
 import { ProducerPool } from "./keys/producer-pool.js";
-import { defaultLogger, type Logger } from "./logger.js";
-import type { SendOptions } from "./producer/accumulator.js";
+import { defaultLogger, Log, type Logger } from "./logger.js";
 import { Producer, type ProducerOptions } from "./producer/producer.js";
+import type { SendOptions, TypedSendOptions } from "./producer/send-options.js";
 import type { Data, Position } from "./record.js";
 import { Transport } from "./transport.js";
 import { rejectUnknown, requireIntegers, requireName } from "./validate.js";
@@ -24,23 +25,15 @@ export interface ClientOptions {
   timeoutMs?: number;
   /** When a node counts as frozen. It must cover the transfer of a batch. Default: 6 s. */
   silenceTimeoutMs?: number;
+  /** Connects through the proxy in `https_proxy`, except to hosts in `no_proxy`. Default: false. */
+  useProxy?: boolean;
   /** Default: warnings and errors go to the console. */
   logger?: Logger;
 }
 
 type Resource = Producer | Consumer | Worker;
 
-function parseAddresses(bootstrap: string | readonly string[]): string[] {
-  const addresses = String(bootstrap)
-    .split(",")
-    .map((it) => it.trim());
-  if (!addresses.every((it) => Number(/^[^/\s]+:(\d+)$/.exec(it)?.[1]) < 2 ** 16)) {
-    throw new TypeError(`expected addresses of the form HOST:PORT, not "${bootstrap}"`);
-  }
-  return addresses;
-}
-
-/** The connections to a cluster, which are opened on first use. */
+/** The connections to a cluster, which are opened on first use. The environment is read then. */
 export class Client extends Admin implements AsyncDisposable {
   readonly #resources = new Set<Resource>();
   #appenders?: ProducerPool;
@@ -50,8 +43,9 @@ export class Client extends Admin implements AsyncDisposable {
   constructor(options: ClientOptions = {}) {
     if (typeof options !== "object") throw new TypeError("expected options, such as { bootstrap }");
     const {
-      bootstrap = process.env.OTTLA_BOOTSTRAP || "127.0.0.1:7401",
-      credentials = credentialsFromEnv(),
+      bootstrap,
+      credentials,
+      useProxy = false,
       clientId = "ottla-typescript",
       timeoutMs = 30_000,
       silenceTimeoutMs = 6_000,
@@ -60,8 +54,15 @@ export class Client extends Admin implements AsyncDisposable {
     } = options;
     rejectUnknown(rest);
     requireIntegers(1, { timeoutMs, silenceTimeoutMs });
-    const transport = new Transport(credentials, clientId, silenceTimeoutMs, timeoutMs);
-    super(new Cluster(transport, parseAddresses(bootstrap), timeoutMs, logger));
+    const transport = new Transport({
+      bootstrap,
+      credentials,
+      clientId,
+      timeoutMs,
+      silenceTimeoutMs,
+      useProxy,
+    });
+    super(new Cluster(transport, timeoutMs, new Log(logger)));
   }
 
   #adopt<T extends Resource>(create: (onClose: () => void) => T): T {
@@ -72,6 +73,8 @@ export class Client extends Admin implements AsyncDisposable {
   }
 
   /** Writes a record, and waits until all in-sync replicas have it. Concurrent calls are batched. */
+  send<T>(topic: string, value: T, options: TypedSendOptions<T>): Promise<Position>;
+  send(topic: string, value: Data, options?: SendOptions): Promise<Position>;
   async send(topic: string, value: Data, options?: SendOptions): Promise<Position> {
     this.#producer ??= this.producer({ lingerMs: 0 });
     return this.#producer.send(topic, value, options);
@@ -111,7 +114,7 @@ export class Client extends Admin implements AsyncDisposable {
     // Producers first, so that the last commit follows the output of its records.
     const results = await Promise.allSettled(producers.map((it) => it.close()));
     if (results.some((it) => it.status === "rejected")) {
-      for (const reader of readers) if (reader instanceof Consumer) reader.disableAutoCommit();
+      for (const reader of readers) if (reader instanceof Consumer) reader.abandon();
     }
     results.push(...(await Promise.allSettled(readers.map((it) => it.close()))));
     this.cluster.close();

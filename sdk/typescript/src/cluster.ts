@@ -20,8 +20,9 @@ import {
 } from "./generated/ottla/v1/metadata_service_pb.js";
 import { TopicService, type DescribeTopicResponse } from "./generated/ottla/v1/topic_service_pb.js";
 import type { Endpoint } from "./generated/ottla/v1/types_pb.js";
-import type { Logger } from "./logger.js";
-import { toError } from "./status.js";
+import type { Log } from "./logger.js";
+import { LongPolls } from "./long-polls.js";
+import { isTokenExpired, toError } from "./status.js";
 import { request, type Request, type Transport } from "./transport.js";
 
 const FIRST_ATTEMPT_TIMEOUT_MS = 2_000;
@@ -40,6 +41,11 @@ interface CallOptions extends Cancellable {
   final?: string;
 }
 
+interface AttemptOptions extends Omit<CallOptions, "final"> {
+  /** How long the node may hold a long poll, in addition to the timeout. */
+  waitMs?: number;
+}
+
 export function addressOf({ host, port }: Endpoint): string {
   return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
 }
@@ -50,31 +56,37 @@ export function unknownPartition(topic: string, partition: number): NotFoundErro
   });
 }
 
+export function topicRecreated({ name, topicId }: TopicMetadata): NotFoundError {
+  return new NotFoundError(`topic \`${name}\` was deleted and created again`, {
+    metadata: { topic_id_now: Buffer.from(topicId).toString("hex") },
+  });
+}
+
 export class Cluster {
+  /** The latest retriable error, until a request succeeds. It explains a wait for a shared lookup. */
+  lastFailure?: OttlaError;
   readonly topics = new Cache<TopicMetadata>((name, known) => this.#loadTopic(name, known));
   readonly #coordinators = new Cache<FindCoordinatorResponse>((name, known) =>
     this.#loadCoordinator(name, known),
   );
   readonly #lifetime = new Scope();
+  readonly #longPolls = new LongPolls(this);
   readonly #failedAt = new Map<string, number>();
   #nodes = new Map<bigint, string>();
-  #turn: number;
+  #turn = Math.floor(Math.random() * 2 ** 16);
 
   constructor(
     readonly transport: Transport,
-    private readonly bootstrap: string[],
     readonly timeoutMs: number,
-    readonly log: Logger,
-  ) {
-    this.#turn = Math.floor(Math.random() * bootstrap.length);
-  }
+    readonly log: Log,
+  ) {}
 
   /** Rotates among the nodes, because an isolated one has stale metadata. */
   nextNode(): string {
     for (const [node, at] of this.#failedAt) {
       if (at < performance.now() - AVOID_FAILED_NODE_MS) this.#failedAt.delete(node);
     }
-    const known = [...new Set([...this.bootstrap, ...this.#nodes.values()])];
+    const known = [...new Set([...this.transport.target().bootstrap, ...this.#nodes.values()])];
     const healthy = known.filter((it) => !this.#failedAt.has(it));
     const usable = healthy.length ? healthy : known;
     return usable[++this.#turn % usable.length]!;
@@ -117,7 +129,6 @@ export class Cluster {
         indefinite ||= address !== undefined && error.indefinite;
         if (scope.signal.aborted) break;
         this.log.debug(`${sent.method.name} to ${address ?? "an unknown node"} failed: ${error}`);
-        if (address && error instanceof UnavailableError) this.avoid(address);
         if (!error.retriable || error.reason === final) throw error.with({ indefinite });
         // A node's reason says more than the expiry of the last attempt.
         if (!last || last instanceof UnavailableError || !(error instanceof UnavailableError))
@@ -129,32 +140,43 @@ export class Cluster {
     if (signal?.aborted) throw abortError(signal, indefinite);
     if (this.#lifetime.signal.aborted)
       throw new ClosedError("the client is closed", { indefinite });
-    const message = `${sent.method.name} did not succeed in time: ${last?.message ?? "no response"}`;
-    throw new DeadlineExceededError(message, { retriable: true, indefinite, cause: last });
+    throw this.timeoutError(sent.method.name, indefinite, last);
+  }
+
+  timeoutError(operation: string, indefinite: boolean, cause = this.lastFailure): OttlaError {
+    if (cause && isTokenExpired(cause)) return cause.with({ indefinite });
+    const message = `${operation} did not succeed in time: ${cause?.message ?? "no response"}`;
+    return new DeadlineExceededError(message, { retriable: true, indefinite, cause });
   }
 
   /** Sends a request once. It waits for a slow node, but not for one that has lost its role. */
-  async attempt<R>(
-    address: string,
-    sent: Request<R>,
-    options: Omit<CallOptions, "final">,
-  ): Promise<R> {
-    const { route, deadline = this.deadline(), signal } = options;
+  async attempt<R>(address: string, sent: Request<R>, options: AttemptOptions): Promise<R> {
+    const { route, deadline = this.deadline(), waitMs = 0, signal } = options;
     using scope = new Scope(this.#lifetime.signal, signal);
-    if (route) void this.#watchRoute(route, address, scope, sent.method.name === "Fetch");
-    const timeoutMs = Math.min(MAX_ATTEMPT_TIMEOUT_MS, deadline - performance.now());
-    return await this.transport.call(address, sent, timeoutMs, scope.signal);
+    if (route && waitMs) this.#longPolls.add(address, route, scope);
+    else if (route) void this.#watchRoute(route, address, scope);
+    const timeoutMs = waitMs + Math.min(MAX_ATTEMPT_TIMEOUT_MS, deadline - performance.now());
+    try {
+      const response = await this.transport.call(address, sent, timeoutMs, scope.signal);
+      this.lastFailure = undefined;
+      return response;
+    } catch (error) {
+      if (!scope.signal.aborted) this.#noteFailure(address, toError(error));
+      throw error;
+    }
   }
 
-  async #watchRoute(
-    route: Route,
-    address: string,
-    attempt: Scope,
-    isLongPoll: boolean,
-  ): Promise<void> {
+  #noteFailure(address: string, error: OttlaError): void {
+    if (error.retriable) this.lastFailure = error;
+    if (error instanceof UnavailableError) this.avoid(address);
+    if (isTokenExpired(error))
+      this.log.warnAbout("token", "the token has expired: retrying until it is renewed");
+  }
+
+  async #watchRoute(route: Route, address: string, attempt: Scope): Promise<void> {
     while (await sleep(ROUTE_CHECK_INTERVAL_MS, attempt.signal)) {
       // The node may be frozen, so the lookup should go to another one.
-      if (!isLongPoll) this.avoid(address);
+      this.avoid(address);
       try {
         if ((await route(performance.now() - ROUTE_CHECK_INTERVAL_MS)) !== address) attempt.abort();
       } catch (error) {
@@ -170,7 +192,7 @@ export class Cluster {
       if (isReplaced() || !topic.partitions[partition]) {
         Object.assign(topic, (await this.describeTopic(name)).topic);
       }
-      if (isReplaced()) throw new NotFoundError(`topic \`${name}\` was deleted and created again`);
+      if (isReplaced()) throw topicRecreated(topic);
       const found = topic.partitions[partition];
       if (!found) throw unknownPartition(name, partition);
       const address = found.leaderId !== undefined && this.#nodes.get(found.leaderId);
@@ -198,6 +220,26 @@ export class Cluster {
         ? error.with({ retriable: false, indefinite: false })
         : error;
     }
+  }
+
+  /** A subscription may precede its topics, so a misspelled name is not an error. */
+  async warnOfMissingTopics(
+    subscriber: string,
+    names: string[],
+    signal: AbortSignal,
+  ): Promise<void> {
+    for (const name of names) {
+      await this.describeTopic(name, signal).catch((error) => {
+        if (error instanceof NotFoundError)
+          this.log.warn(`${subscriber} waits for topic \`${name}\`, which does not exist`);
+      });
+    }
+  }
+
+  /** Returns the addresses of the nodes that are not fenced. */
+  async liveNodes(): Promise<string[]> {
+    const { nodes } = await this.discover();
+    return nodes.flatMap((it) => (it.endpoint && !it.fenced ? addressOf(it.endpoint) : []));
   }
 
   /** Updates the addresses of the nodes. */

@@ -64,7 +64,8 @@ export async function authorization({
   } catch (cause) {
     throw new AuthenticationError(`cannot get a token: ${cause}`, { retriable: true, cause });
   }
-  // The error of grpc-js would contain the token.
+  // A token file is empty while it is rewritten.
+  if (!bearer) throw new AuthenticationError("the token is empty", { retriable: true });
   if (!/^[ -~]*$/.test(bearer)) throw new AuthenticationError("the token is not printable ASCII");
   return `Bearer ${bearer}`;
 }

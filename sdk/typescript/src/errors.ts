@@ -1,3 +1,5 @@
+import { withToJson } from "./json.js";
+
 export interface ErrorDetails {
   reason?: string;
   retriable?: boolean;
@@ -140,5 +142,6 @@ export class ConflictError extends OttlaError {
     this.key = details.key;
     if (end) this.currentEnd = BigInt(end);
     else this.currentVersion = version ? BigInt(version) : null;
+    withToJson(this);
   }
 }

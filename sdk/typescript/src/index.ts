@@ -4,7 +4,9 @@
 export type { PushOptions, QueueOptions, TopicConfig, TopicOptions } from "./admin.js";
 export type { Cancellable } from "./async.js";
 export { Client, type ClientOptions } from "./client.js";
-export type { Consumer, ConsumerOptions, PollOptions } from "./consumer/consumer.js";
+export type { RebalanceCallback } from "./consumer/callbacks.js";
+export type { Consumer, PartitionLag } from "./consumer/consumer.js";
+export type { ConsumerOptions, PollOptions, SeekOptions } from "./consumer/options.js";
 export { credentialsFromEnv, type Credentials } from "./credentials.js";
 export * from "./errors.js";
 export type { Filter } from "./filter.js";
@@ -13,16 +15,14 @@ export type { DescribeTopicResponse } from "./generated/ottla/v1/topic_service_p
 export type { Appended, AppendOptions, Key, NewRecord, Version } from "./keys/append.js";
 export type { Decide, HistoryOptions, KeyedTopic, Reducer } from "./keys/keyed-topic.js";
 export type { Logger } from "./logger.js";
-export type { SendOptions } from "./producer/accumulator.js";
 export { partitionForKey } from "./producer/partitioner.js";
 export type { Producer, ProducerOptions } from "./producer/producer.js";
+export type { Compression } from "./producer/record-batch.js";
+export type { SendOptions, TypedSendOptions, WaitOptions } from "./producer/send-options.js";
 export type { Transaction, TransactionOptions } from "./producer/transactions.js";
 export type { ConsumedRecord, Data, Headers, Position, TopicPartition } from "./record.js";
+export { json, type Serializer } from "./serializer.js";
 export type { Job } from "./worker/job.js";
-export {
-  Postpone,
-  Reject,
-  type RunOptions,
-  type Worker,
-  type WorkerOptions,
-} from "./worker/worker.js";
+export { Postpone, Reject } from "./worker/outcome.js";
+export { handleJobs, type ThreadJob } from "./worker/thread.js";
+export type { RunOptions, Worker, WorkerOptions } from "./worker/worker.js";

@@ -1,4 +1,7 @@
 import type { Header } from "./generated/ottla/v1/types_pb.js";
+import { withoutBigints } from "./json.js";
+import type { Serializer } from "./serializer.js";
+import { runInTrace } from "./tracing.js";
 
 /** A key, a value or a header value. Strings are encoded as UTF-8. Null differs from empty. */
 export type Data = Uint8Array | string | null;
@@ -63,5 +66,20 @@ export class ConsumedRecord implements Position {
   /** Parses the value as JSON. */
   json(): unknown {
     return JSON.parse(this.text());
+  }
+
+  /** Decodes the value, which must not be null. */
+  decode<T>(serializer: Serializer<T>): T {
+    if (this.value) return serializer.decode(this.value);
+    throw new TypeError(`record ${this.offset} of ${this.topic}-${this.partition} has no value`);
+  }
+
+  /** Calls `work` in the OpenTelemetry context of the record's producer, if there is one. */
+  withTraceContext<T>(work: () => T): T {
+    return runInTrace(this, work);
+  }
+
+  toJSON(): unknown {
+    return withoutBigints(this);
   }
 }

@@ -1,15 +1,43 @@
 // Converts gRPC statuses and other failures to typed errors.
 
+import type { IncomingHttpHeaders } from "node:http2";
+import { unescape } from "node:querystring";
 import { fromBinary } from "@bufbuild/protobuf";
 import { BinaryReader, WireType } from "@bufbuild/protobuf/wire";
 import { AnySchema, DurationSchema, durationMs } from "@bufbuild/protobuf/wkt";
-import { status, type StatusObject } from "@grpc/grpc-js";
 import * as errors from "./errors.js";
 import { ErrorReason, type Error as ErrorMessage } from "./generated/ottla/v1/error_pb.js";
 
+// Minifiers rename classes, but not their exports.
+for (const [value, kind] of Object.entries(errors)) Object.defineProperty(kind, "name", { value });
+
+const CODES = [
+  "OK",
+  "CANCELLED",
+  "UNKNOWN",
+  "INVALID_ARGUMENT",
+  "DEADLINE_EXCEEDED",
+  "NOT_FOUND",
+  "ALREADY_EXISTS",
+  "PERMISSION_DENIED",
+  "RESOURCE_EXHAUSTED",
+  "FAILED_PRECONDITION",
+  "ABORTED",
+  "OUT_OF_RANGE",
+  "UNIMPLEMENTED",
+  "INTERNAL",
+  "UNAVAILABLE",
+  "DATA_LOSS",
+  "UNAUTHENTICATED",
+];
+const CODES_BY_HTTP_STATUS: Record<number, string> = {
+  401: "UNAUTHENTICATED",
+  403: "PERMISSION_DENIED",
+  404: "UNIMPLEMENTED",
+};
 const TRANSIENT_CODES = ["UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED", "UNKNOWN", "INTERNAL"];
 
-// Field numbers of `google.rpc` messages, which neither dependency includes.
+// Field numbers of `google.rpc` messages, which the protobuf runtime does not include.
 const STATUS = { details: 3 };
 const ERROR_INFO = { reason: 1, domain: 2, metadata: 3 };
 const RETRY_INFO = { delay: 1 };
@@ -39,17 +67,32 @@ function byReason(
   return new kind(message, { ...details, reason });
 }
 
-export function fromStatus(failure: StatusObject): errors.OttlaError {
-  const trailer = failure.metadata.get("grpc-status-details-bin")[0] as Buffer | undefined;
+export function noResponse(message: string, indefinite = true): errors.OttlaError {
+  return new errors.UnavailableError(message, { retriable: true, indefinite });
+}
+
+function byCode(code: string | undefined, message: string): errors.OttlaError {
+  if (!code || TRANSIENT_CODES.includes(code)) return noResponse(message);
+  return new errors.OttlaError(message, { reason: code, indefinite: true });
+}
+
+export function fromHttpStatus(status: number): errors.OttlaError {
+  return byCode(
+    CODES_BY_HTTP_STATUS[status],
+    `expected a gRPC response, not HTTP status ${status}`,
+  );
+}
+
+/** Returns undefined if the call succeeded. */
+export function fromTrailers(trailers: IncomingHttpHeaders): errors.OttlaError | undefined {
+  const code = CODES[Number(trailers["grpc-status"])];
+  if (code === "OK") return undefined;
+  const message = unescape(String(trailers["grpc-message"] ?? code));
+  const trailer = Buffer.from(String(trailers["grpc-status-details-bin"] ?? ""), "base64");
   const details = fields(trailer, STATUS.details).map((it) => fromBinary(AnySchema, it));
   const detail = (name: string) => details.find((it) => it.typeUrl.endsWith(name))?.value;
   const info = detail("/google.rpc.ErrorInfo");
-  if (text(info, ERROR_INFO.domain) !== "ottla.v1") {
-    const reason = status[failure.code];
-    return TRANSIENT_CODES.includes(reason)
-      ? new errors.UnavailableError(failure.details, { retriable: true, indefinite: true })
-      : new errors.OttlaError(failure.details, { reason, indefinite: true });
-  }
+  if (text(info, ERROR_INFO.domain) !== "ottla.v1") return byCode(code, message);
   const { retriable, indefinite, ...metadata } = Object.fromEntries(
     fields(info, ERROR_INFO.metadata).map((it) => [
       text(it, MAP_ENTRY.key),
@@ -57,7 +100,7 @@ export function fromStatus(failure: StatusObject): errors.OttlaError {
     ]),
   );
   const [delay] = fields(detail("/google.rpc.RetryInfo"), RETRY_INFO.delay);
-  return byReason(text(info, ERROR_INFO.reason), failure.details, {
+  return byReason(text(info, ERROR_INFO.reason), message, {
     retriable: retriable === "true",
     indefinite: indefinite !== "false",
     retryAfterMs: delay && durationMs(fromBinary(DurationSchema, delay)),
@@ -78,4 +121,8 @@ export function toError(cause: unknown): errors.OttlaError {
 /** Rethrows the error of a request that cannot have written a record. */
 export function throwDefinite(cause: unknown): never {
   throw toError(cause).with({ indefinite: false });
+}
+
+export function isTokenExpired(error: unknown): boolean {
+  return error instanceof errors.AuthenticationError && "token_expired" in error.metadata;
 }

@@ -1,17 +1,21 @@
-// Connections to single nodes.
+// Calls to single nodes.
 
-import { isIP } from "node:net";
-import { checkServerIdentity, createSecureContext, type SecureContext } from "node:tls";
+import { createSecureContext, type SecureContext } from "node:tls";
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { DescMessage, DescMethod, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
-import * as grpc from "@grpc/grpc-js";
-import { abortable, checkSignal, Deferred } from "./async.js";
-import { authorization, validateCredentials, type Credentials } from "./credentials.js";
-import { AuthenticationError, UnavailableError, type OttlaError } from "./errors.js";
-import { fromStatus } from "./status.js";
-
-const MAX_MESSAGE_BYTES = 100 * 1024 * 1024;
-const WINDOW_BYTES = 8 * 1024 * 1024;
+import { abortable, checkSignal, onAbort, withTimeout } from "./async.js";
+import {
+  authorization,
+  credentialsFromEnv,
+  validateCredentials,
+  type Credentials,
+} from "./credentials.js";
+import { AuthenticationError, type OttlaError } from "./errors.js";
+import { VERSION } from "./generated/version.js";
+import type { Call } from "./grpc/call.js";
+import { Connection } from "./grpc/connection.js";
+import { noResponse } from "./status.js";
+import { parseAddresses } from "./validate.js";
 
 export type Method<I extends DescMessage, O extends DescMessage> = DescMethod & {
   input: I;
@@ -46,93 +50,113 @@ export function request<I extends DescMessage, O extends DescMessage>(
   };
 }
 
-function pathOf(method: DescMethod): string {
-  return `/${method.parent.typeName}/${method.name}`;
+interface Settings {
+  bootstrap: string | readonly string[] | undefined;
+  credentials: Credentials | undefined;
+  clientId: string;
+  timeoutMs: number;
+  silenceTimeoutMs: number;
+  useProxy: boolean;
+}
+
+interface Security {
+  credentials: Credentials;
+  secureContext: SecureContext | undefined;
+}
+
+function securityOf(credentials: Credentials): Security {
+  validateCredentials(credentials);
+  const { ca, certificate: cert, key, tls } = credentials;
+  return {
+    credentials,
+    secureContext: tls === false ? undefined : createSecureContext({ ca, cert, key }),
+  };
 }
 
 export class Transport {
-  readonly #credentials: Credentials;
-  readonly #tls: SecureContext | undefined;
-  readonly #channels = new Map<string, grpc.Client>();
-  readonly #connecting = new Set<grpc.Client>();
+  readonly #current = new Map<string, Connection>();
+  /** Includes retired connections that still have calls. */
+  readonly #open = new Set<Connection>();
+  #bootstrap?: string[];
+  #security?: Security;
 
-  constructor(
-    credentials: Credentials,
-    readonly clientId: string,
-    private readonly silenceTimeoutMs: number,
-    private readonly tokenTimeoutMs: number,
-  ) {
+  constructor(readonly settings: Settings) {
+    const { bootstrap, credentials, clientId } = settings;
     if (!/^[ -~]{0,255}$/.test(clientId)) {
       throw new TypeError("clientId must have at most 255 printable ASCII characters");
     }
-    validateCredentials(credentials);
-    const { ca, certificate: cert, key, tls } = (this.#credentials = credentials);
-    this.#tls = tls === false ? undefined : createSecureContext({ ca, cert, key });
+    if (bootstrap !== undefined) this.#bootstrap = parseAddresses(bootstrap);
+    if (credentials !== undefined) this.#security = securityOf(credentials);
   }
 
-  #connect(address: string): grpc.Client {
-    const host = address.replace(/^\[|\]?:\d+$/g, "");
-    const credentials = this.#tls
-      ? grpc.credentials.createFromSecureContext(this.#tls, {
-          checkServerIdentity: (_, certificate) => checkServerIdentity(host, certificate),
-        })
-      : grpc.credentials.createInsecure();
-    return new grpc.Client(`dns:${address}`, credentials, {
-      // grpc-js always sends a server name, which must not be an IP address (RFC 6066).
-      ...(this.#tls && isIP(host) ? { "grpc.ssl_target_name_override": "ottla.invalid" } : {}),
-      "grpc.max_receive_message_length": MAX_MESSAGE_BYTES,
-      "grpc-node.flow_control_window": WINDOW_BYTES,
-      "grpc.keepalive_time_ms": this.silenceTimeoutMs / 3,
-      "grpc.keepalive_timeout_ms": (2 * this.silenceTimeoutMs) / 3,
-      "grpc.initial_reconnect_backoff_ms": 100,
-      "grpc.max_reconnect_backoff_ms": 1000,
-      // A restarted pod has a new address.
-      "grpc.dns_min_time_between_resolutions_ms": 1000,
-      "grpc.service_config_disable_resolution": 1,
-      "grpc.use_local_subchannel_pool": 1,
-      "grpc.enable_retries": 0,
-      "grpc.enable_channelz": 0,
-    });
+  /** Reads the environment at first use, because tests and dotenv set it after modules have loaded. */
+  target(): Security & { bootstrap: string[] } {
+    this.#security ??= securityOf(credentialsFromEnv());
+    this.#bootstrap ??= parseAddresses(process.env.OTTLA_BOOTSTRAP || "127.0.0.1:7401");
+    return { bootstrap: this.#bootstrap, ...this.#security };
   }
 
-  #channel(address: string, method: DescMethod): grpc.Client {
+  #connection(address: string, method: DescMethod): Connection {
     // Heartbeats and lease renewals must not wait behind records.
     const key = `${address} ${method.parent.name === "LogService"}`;
-    const channel = this.#channels.get(key) ?? this.#connect(address);
-    this.#channels.set(key, channel);
-    if (!this.#connecting.has(channel))
-      this.#watchConnect(key, channel, Date.now() + this.silenceTimeoutMs);
-    return channel;
+    const known = this.#current.get(key);
+    if (known && !known.isRetired) return known;
+    for (const [name, it] of this.#current) if (it.isRetired) this.#current.delete(name);
+    const settings = { ...this.settings, ...this.target() };
+    const connection: Connection = new Connection(address, settings, () =>
+      this.#open.delete(connection),
+    );
+    this.#current.set(key, connection);
+    this.#open.add(connection);
+    return connection;
   }
 
-  /** grpc-js has no connect timeout, and its `waitForReady` reconnects a channel that was closed. */
-  #watchConnect(key: string, channel: grpc.Client, deadline: number): void {
-    const state = channel.getChannel().getConnectivityState(false);
-    if (state === grpc.connectivityState.READY || state === grpc.connectivityState.SHUTDOWN) return;
-    this.#connecting.add(channel);
-    channel.getChannel().watchConnectivityState(state, deadline, (timeout) => {
-      this.#connecting.delete(channel);
-      if (!timeout) return this.#watchConnect(key, channel, deadline);
-      // This fails the calls that wait for the connection.
-      this.#channels.delete(key);
-      channel.close();
-    });
-  }
-
-  async #headers(signal: AbortSignal): Promise<grpc.Metadata> {
-    const headers = new grpc.Metadata();
-    headers.set("ottla-client-id", this.clientId);
-    const result = new Deferred<string | undefined>();
-    authorization(this.#credentials).then(result.resolve, result.reject);
+  #authorization(signal: AbortSignal): Promise<string | undefined> {
+    const { credentials } = this.target();
+    if (!credentials.token) return authorization(credentials);
     // Heartbeats and streams have no other deadline before they are sent.
-    const expire = () =>
-      result.reject(
+    return withTimeout(
+      abortable(authorization(credentials), signal),
+      this.settings.timeoutMs,
+      () =>
         new AuthenticationError("the token function did not return in time", { retriable: true }),
-      );
-    const timer = this.#credentials.token && setTimeout(expire, this.tokenTimeoutMs);
-    const login = await abortable(result.promise, signal).finally(() => clearTimeout(timer));
-    if (login) headers.set("authorization", login);
-    return headers;
+    );
+  }
+
+  async #start(
+    address: string,
+    method: DescMethod,
+    timeoutMs: number | undefined,
+    signal: AbortSignal,
+    onMessage: (message: Buffer) => void,
+  ): Promise<Call> {
+    const login = await this.#authorization(signal);
+    checkSignal(signal);
+    const connection = this.#connection(address, method);
+    if (connection.opening) {
+      const expired = () => noResponse(`the connection to ${address} timed out`, false);
+      await withTimeout(abortable(connection.opening, signal), timeoutMs, expired);
+      checkSignal(signal);
+    }
+    const headers = {
+      ":method": "POST",
+      ":path": `/${method.parent.typeName}/${method.name}`,
+      "content-type": "application/grpc",
+      te: "trailers",
+      "user-agent": `ottla-typescript/${VERSION}`,
+      "ottla-client-id": this.settings.clientId.trim(),
+      ...(timeoutMs && { "grpc-timeout": `${timeoutMs}m` }),
+      ...(login && { authorization: login }),
+    };
+    const call = connection.start(headers, onMessage);
+    const expire = () => call.cancel(noResponse(`${address} did not respond in time`));
+    const timer = timeoutMs && setTimeout(expire, timeoutMs);
+    const detach = onAbort(signal, () => call.cancel(noResponse("the call was cancelled")));
+    void call.ended.then(() => {
+      clearTimeout(timer);
+      detach();
+    });
+    return call;
   }
 
   async call<R>(
@@ -141,23 +165,14 @@ export class Transport {
     timeoutMs: number,
     signal: AbortSignal,
   ): Promise<R> {
-    const headers = await this.#headers(signal);
-    checkSignal(signal);
-    const result = new Deferred<grpc.ServiceError | Buffer>();
-    const call = this.#channel(address, method).makeUnaryRequest<Buffer, Buffer>(
-      pathOf(method),
-      (it) => it,
-      (it) => it,
-      body,
-      headers,
-      { deadline: Date.now() + timeoutMs },
-      (failure, response) => result.resolve(failure ?? response!),
-    );
-    const cancel = () => call.cancel();
-    signal.addEventListener("abort", cancel);
-    const response = await result.promise;
-    signal.removeEventListener("abort", cancel);
-    if (!Buffer.isBuffer(response)) throw fromStatus(response);
+    const responses: Buffer[] = [];
+    const wholeMs = Math.max(1, Math.ceil(timeoutMs));
+    const call = await this.#start(address, method, wholeMs, signal, (it) => (responses[0] = it));
+    call.write(body, true);
+    const error = await call.ended;
+    // Node frees a stream late, so its listeners must not retain the response.
+    const response = responses.pop();
+    if (error || !response) throw error ?? noResponse("the response has no message");
     return decode(response);
   }
 
@@ -167,34 +182,17 @@ export class Transport {
     signal: AbortSignal,
     onResponse: (response: MessageShape<O>, stream: Stream<I>) => void,
   ): Promise<Stream<I>> {
-    const headers = await this.#headers(signal);
-    checkSignal(signal);
-    const call = this.#channel(address, method).makeBidiStreamRequest(
-      pathOf(method),
-      (it: Buffer) => it,
-      (it) => fromBinary<O>(method.output, it),
-      headers,
+    const call = await this.#start(address, method, undefined, signal, (it) =>
+      onResponse(fromBinary<O>(method.output, it), stream),
     );
-    const cancel = () => call.cancel();
-    signal.addEventListener("abort", cancel);
-    const failure = new Deferred<grpc.StatusObject | undefined>();
     const stream: Stream<I> = {
       write: (message) => call.write(encode<I>(method.input, message)),
-      ended: failure.promise.then((status) => {
-        signal.removeEventListener("abort", cancel);
-        call.removeAllListeners("data");
-        return status
-          ? fromStatus(status)
-          : new UnavailableError("the stream ended", { retriable: true });
-      }),
+      ended: call.ended.then((error) => error ?? noResponse("the stream ended", false)),
     };
-    call.on("data", (response) => onResponse(response, stream));
-    call.on("error", failure.resolve).on("end", failure.resolve);
     return stream;
   }
 
   close(): void {
-    for (const channel of this.#channels.values()) channel.close();
-    this.#channels.clear();
+    for (const connection of this.#open) connection.close("the client is closed");
   }
 }

@@ -4,11 +4,15 @@ import { inspect } from "node:util";
 const MAX_INTEGER = 2 ** 31 - 1;
 
 /** Checks each option that is set. */
-export function requireIntegers(min: number, options: Record<string, number | undefined>): void {
+export function requireIntegers(
+  min: number,
+  options: Record<string, number | undefined>,
+  max = MAX_INTEGER,
+): void {
   for (const [name, value] of Object.entries(options)) {
-    if (value !== undefined && !(Number.isInteger(value) && value >= min && value <= MAX_INTEGER)) {
+    if (value !== undefined && !(Number.isInteger(value) && value >= min && value <= max)) {
       throw new RangeError(
-        `${name} must be an integer from ${min} to ${MAX_INTEGER}, not ${inspect(value)}`,
+        `${name} must be an integer from ${min} to ${max}, not ${inspect(value)}`,
       );
     }
   }
@@ -29,4 +33,20 @@ export function requireName(name: string): string {
 export function requireOffset(name: string, offset: bigint): bigint {
   if (typeof offset === "bigint" && offset === BigInt.asUintN(64, offset)) return offset;
   throw new RangeError(`${name} must be an unsigned 64-bit bigint, not ${inspect(offset)}`);
+}
+
+export function requireDelay(delayMs: number): void {
+  if (!Number.isFinite(delayMs) || delayMs < 0 || delayMs > Number.MAX_SAFE_INTEGER) {
+    throw new RangeError(`delayMs must be a non-negative number, not ${delayMs}`);
+  }
+}
+
+export function parseAddresses(bootstrap: string | readonly string[]): string[] {
+  const addresses = String(bootstrap)
+    .split(",")
+    .map((it) => it.trim());
+  if (!addresses.every((it) => Number(/^[^/\s]+:(\d+)$/.exec(it)?.[1]) < 2 ** 16)) {
+    throw new TypeError(`expected addresses of the form HOST:PORT, not "${bootstrap}"`);
+  }
+  return addresses;
 }

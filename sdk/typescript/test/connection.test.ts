@@ -1,10 +1,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { getEventListeners } from "node:events";
-import { readFileSync } from "node:fs";
+import { generateKeyPairSync, randomBytes, sign } from "node:crypto";
+import { EventEmitter, getEventListeners, once } from "node:events";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import { createConnection, type AddressInfo } from "node:net";
+import { tmpdir } from "node:os";
 import { dirname } from "node:path";
+import { pipeline } from "node:stream";
 import { AccessDeniedError, AuthenticationError, Client } from "ottla";
-import { setup, texts } from "./setup.js";
+import { replaceEnv, setup, texts } from "./setup.js";
 
 test("a user logs in with a password or a certificate", async (t) => {
   const { cluster, cli, connect } = await setup(t, {
@@ -97,4 +102,108 @@ test("a token function that never returns does not hang a worker", async (t) => 
   const token = () => (calls++ ? new Promise<string>(() => {}) : "unchecked");
   const client = connect({ credentials: { tls: false, token }, timeoutMs: 3_000 });
   await assert.rejects(client.worker("t").open(), /token function did not return/);
+});
+
+test("consumers and workers outlast an expired token", async (t) => {
+  const { publicKey, privateKey } = generateKeyPairSync("rsa", { modulusLength: 2048 });
+  const directory = mkdtempSync(`${tmpdir()}/ottla-`);
+  t.after(() => rmSync(directory, { recursive: true }));
+  const jwks = `${directory}/keys.json`;
+  writeFileSync(
+    jwks,
+    JSON.stringify({ keys: [{ ...publicKey.export({ format: "jwk" }), kid: "k" }] }),
+  );
+  const { cluster, connect, logged, write } = await setup(t, {
+    secure: true,
+    options: { oauth_jwks: jwks, oauth_audience: "ottla" },
+  });
+  let exp = 1;
+  const token = () => {
+    const parts = [
+      { alg: "RS256", kid: "k" },
+      { sub: cluster.env.OTTLA_USER, aud: "ottla", exp },
+    ];
+    const text = parts.map((it) => Buffer.from(JSON.stringify(it)).toString("base64url")).join(".");
+    return `${text}.${sign("sha256", Buffer.from(text), privateKey).toString("base64url")}`;
+  };
+  await write("a");
+  const client = connect({
+    credentials: { ca: readFileSync(cluster.env.OTTLA_TLS_CA!), token },
+    timeoutMs: 4_000,
+  });
+  const readers = [client.consumer("t"), client.consumer("t", { group: "g" }), client.worker("t")];
+  const reads = Promise.all(readers.map((it) => texts(it, 1)));
+  await assert.rejects(client.listTopics(), AuthenticationError);
+  await assert.rejects(
+    client.producer({ deliveryTimeoutMs: 500 }).send("t", ""),
+    AuthenticationError,
+  );
+  await logged(/token has expired/);
+  exp = Math.floor(Date.now() / 1000) + 3_600;
+  assert.deepEqual(await reads, [["a"], ["a"], ["a"]]);
+});
+
+test("warnings name a missing topic and a TLS error", async (t) => {
+  const { client, connect, logged } = await setup(t, { secure: true });
+  await client.consumer("typo", { group: "g" }).open();
+  await client.worker("q", { topics: ["typo"] }).open();
+  await connect({ credentials: {}, timeoutMs: 1_000 }).consumer("t", { group: "h" }).open();
+  await logged(/group g waits for topic `typo`/);
+  await logged(/worker of q waits for topic `typo`/);
+  await logged(/no heartbeat in group h.*certificate/);
+});
+
+for (const secure of [false, true]) {
+  test(`a proxy is used only on request, ${secure ? "with" : "without"} TLS`, async (t) => {
+    const { cluster, connect } = await setup(t, { secure });
+    const targets: unknown[] = [];
+    const proxy = createServer().on("connect", ({ url }, socket) => {
+      targets.push(url);
+      const [host, port] = cluster.bootstrap.split(":");
+      socket.write("HTTP/1.1 200 OK\r\n\r\n");
+      pipeline(socket, createConnection(Number(port), host), socket, () => {});
+    });
+    await once(proxy.listen(0, "127.0.0.1"), "listening");
+    t.after(() => proxy.close());
+    replaceEnv(t, { https_proxy: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}` });
+    await connect().listTopics();
+    assert.deepEqual(targets, []);
+    await connect({ useProxy: true }).listTopics();
+    process.env.no_proxy = "localhost, 127.0.0.0/8";
+    await connect({ useProxy: true }).listTopics();
+    assert.deepEqual(targets, [cluster.bootstrap]);
+  });
+}
+
+test("a client reads the environment at first use, and reports its version", async (t) => {
+  const { cluster, cli } = await setup(t, { secure: true });
+  replaceEnv(t, { OTTLA_BOOTSTRAP: "not an address" });
+  await using client = new Client();
+  const producer = client.producer();
+  Object.assign(process.env, cluster.env);
+  await producer.send("t", "");
+  const { version } = JSON.parse(readFileSync(new URL("../package.json", import.meta.url), "utf8"));
+  assert.match(cli("cluster clients"), new RegExp(`ottla-typescript.*${version}`));
+});
+
+test("a connection to a silent node is closed", async (t) => {
+  const { cluster, connect } = await setup(t);
+  const events = new EventEmitter();
+  const logger = {
+    ...console,
+    debug() {},
+    info: (message: string) => events.emit("info", message),
+  };
+  await connect({ silenceTimeoutMs: 1_000, logger }).worker("t").open();
+  const info = once(events, "info");
+  await using _ = await cluster.freeze(1);
+  assert.match(String(await info), /the node does not respond/);
+});
+
+test("messages may exceed the flow control window", async (t) => {
+  const { client } = await setup(t);
+  await client.alterTopic("t", { "max.message.bytes": 16_000_000 });
+  const value = randomBytes(12_000_000);
+  await client.send("t", value);
+  assert.ok((await client.consumer("t").poll())[0]?.value?.equals(value));
 });

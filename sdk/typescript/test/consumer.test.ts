@@ -138,3 +138,84 @@ test("close reports a failed final commit", async (t) => {
   assert.deepEqual(consumer.assignment, []);
   await impatient.close();
 });
+
+test("a paused partition continues where it stopped", async (t) => {
+  const { client, write } = await setup(t);
+  await write("a", "b", "c");
+  await client.createTopic("other", { partitions: 1 });
+  const consumer = client.consumer(["t", "other"]);
+  await consumer.poll({ maxRecords: 1 });
+  consumer.pause([{ topic: "t", partition: 0 }]);
+  await client.send("other", "x");
+  assert.deepEqual(
+    (await consumer.poll()).map((it) => it.text()),
+    ["x"],
+  );
+  consumer.resume();
+  assert.deepEqual(await texts(consumer, 1), ["b"]);
+  // The interrupted record is no longer in the buffer.
+  consumer.pause();
+  consumer.resume();
+  assert.deepEqual(await texts(consumer, 1), ["b"]);
+});
+
+test("chosen partitions commit chosen offsets without membership", async (t) => {
+  const { client } = await setup(t);
+  await client.createPartitions("t", 2);
+  await client.send("t", "elsewhere", { partition: 0 });
+  for (const value of "abc") await client.send("t", value, { partition: 1 });
+  const options = { group: "g", partitions: [1] };
+  const position = { topic: "t", partition: 1, offset: 1n };
+  const manual = client.consumer("t", { ...options, autoCommit: false });
+  assert.deepEqual(await texts(manual, 3), ["a", "b", "c"]);
+  await manual.commit([position]);
+  await assert.rejects(manual.commit([{ ...position, partition: 0 }]), /t-0 is not assigned/);
+  {
+    await using automatic = client.consumer("t", options);
+    assert.deepEqual(await texts(automatic, 2), ["b", "c"]);
+    await assert.rejects(automatic.commit([position]), /autoCommit/);
+  }
+  assert.deepEqual(await client.consumer("t", options).lag(), [
+    { ...position, offset: 2n, lag: 1 },
+  ]);
+  await assert.rejects(client.consumer("t", { partitions: [2] }).open(), /has no partition 2/);
+});
+
+test("a consumer seeks by time", async (t) => {
+  const { client } = await setup(t);
+  const now = Date.now();
+  for (const age of [30, 20, 10]) await client.send("t", String(age), { timestampMs: now - age });
+  const consumer = client.consumer("t");
+  await consumer.seekToTime(new Date(now - 25));
+  assert.deepEqual(await texts(consumer, 1), ["20"]);
+  await consumer.seekToTime(now);
+  assert.deepEqual(await consumer.lag(), [{ topic: "t", partition: 0, offset: 3n, lag: 0 }]);
+  await assert.rejects(consumer.seekToTime(new Date("never")), RangeError);
+});
+
+test("compressed batches do not overfill the buffer", async (t) => {
+  const { client } = await setup(t);
+  await client.createPartitions("t", 4);
+  const producer = client.producer({ compression: "gzip" });
+  for (let n = 0; n < 2_000; n++)
+    await producer.enqueue("t", Buffer.alloc(1_000), { partition: n % 4 });
+  await producer.flush();
+  const consumer = client.consumer("t", { bufferBytes: 100_000 });
+  const next = [0n, 0n, 0n, 0n];
+  while (next.some((it) => it < 500n)) {
+    await consumer.lag();
+    const records = await consumer.poll();
+    assert.ok(records.length <= 100, `${records.length} records were buffered`);
+    for (const { partition, offset } of records) assert.equal(offset, next[partition]!++);
+  }
+});
+
+test("a long poll continues after a restart of the node", async (t) => {
+  const { cluster, client, write } = await setup(t);
+  await write("a");
+  const consumer = client.consumer("t");
+  await consumer.poll();
+  await cluster.restart(1);
+  await write("b");
+  assert.deepEqual(await texts(consumer, 1), ["b"]);
+});

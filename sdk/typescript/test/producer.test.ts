@@ -1,7 +1,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { BufferFullError, ClosedError, NotFoundError, RecordTooLargeError } from "ottla";
-import { setup, texts } from "./setup.js";
+import zlib from "node:zlib";
+import {
+  BufferFullError,
+  ClosedError,
+  json,
+  NotFoundError,
+  partitionForKey,
+  RecordTooLargeError,
+  type Transaction,
+} from "ottla";
+import { setup, take, texts } from "./setup.js";
 
 test("a bad record fails alone, and the others keep their order", async (t) => {
   const { client } = await setup(t);
@@ -109,4 +118,74 @@ test("the first write waits for metadata until its delivery timeout", async (t) 
   };
   const [{ offset }] = await Promise.all([client.send("t", "a"), outlastLookup()]);
   assert.equal(offset, 0n);
+});
+
+test("concurrent sends keep their order, also into a topic that was created again", async (t) => {
+  const { client, connect } = await setup(t);
+  await client.createPartitions("t", 6);
+  const producer = client.producer({ batchBytes: 2_000 });
+  await producer.send("t", "old");
+  const admin = connect();
+  await admin.deleteTopic("t");
+  await admin.createTopic("t", { partitions: 7 });
+  const keys = Array.from({ length: 300 }, (_, n) => `key-${n % 12}`);
+  const sends = Promise.all(keys.map((key) => producer.send("t", "", { key })));
+  await producer.flush();
+  const ends = await admin.endOffsets("t");
+  const next = ends.map(() => 0n);
+  const expected = keys
+    .map((key) => partitionForKey(key, 7))
+    .map((partition) => ({ topic: "t", partition, offset: next[partition]!++ }));
+  assert.deepEqual(await sends, expected);
+  assert.deepEqual(ends, next);
+});
+
+test("each wait for a write has a timeout, which withdraws no record", async (t) => {
+  const { cluster, client } = await setup(t);
+  const producer = client.producer({ bufferBytes: 10_000 });
+  const options = { timeoutMs: 50 };
+  const expired = { name: "DeadlineExceededError", indefinite: true };
+  await cluster.freeze(1);
+  await assert.rejects(producer.send("t", "", options), expired);
+  await assert.rejects(producer.enqueue("t", Buffer.alloc(6_000), options), expired);
+  await assert.rejects(producer.flush(options), expired);
+  await cluster.resume(1);
+  await producer.flush();
+  assert.deepEqual(await client.endOffsets("t"), [2n]);
+});
+
+for (const compression of ["gzip", "zstd"] as const) {
+  test(`records survive ${compression}, also in a transaction`, async (t) => {
+    const { client } = await setup(t);
+    if (compression === "zstd" && !("zstdCompress" in zlib))
+      return assert.throws(() => client.producer({ compression }), /needs Node/);
+    // Only a compressed batch fits.
+    await client.alterTopic("t", { "max.message.bytes": 10_000 });
+    const values = [null, ...[0, 63, 64, 100_000].map((size) => Buffer.alloc(size, 0xff))];
+    const records = values.map((value, n) => ({
+      key: value,
+      value,
+      headers: [["é", value] as const],
+      timestampMs: Date.now() + (-9) ** n,
+    }));
+    const write = (target: Transaction) =>
+      Promise.all(records.map(({ value, ...it }) => target.send("t", value, it)));
+    await write(client.producer({ compression }));
+    await client.producer({ compression, transactionalId: "id" }).transaction(write);
+    const read = await take(client.consumer("t"), 2 * records.length);
+    assert.deepEqual(
+      read.map(({ key, value, headers, timestampMs }) => ({ key, value, headers, timestampMs })),
+      [...records, ...records],
+    );
+  });
+}
+
+test("a serializer converts values in both directions", async (t) => {
+  const { client } = await setup(t);
+  const serializer = json((it) => new Date(it as string));
+  await client.send("t", new Date(7), { serializer });
+  await client.send("t", null);
+  const [date, tombstone] = await take(client.consumer("t"), 2);
+  assert.equal(date!.decode(serializer).getTime(), 7);
+  assert.throws(() => tombstone!.decode(serializer), /has no value/);
 });

@@ -1,4 +1,5 @@
 import { execFileSync } from "node:child_process";
+import { EventEmitter, once } from "node:events";
 import type { TestContext } from "node:test";
 import { Client, credentialsFromEnv, type ClientOptions, type ConsumedRecord } from "ottla";
 import { Cluster, type ClusterOptions } from "../../typescript-testing/dist/index.js";
@@ -16,8 +17,17 @@ export async function setup(test: TestContext, settings: ClusterOptions = {}) {
     await Promise.allSettled(clients.map((it) => it.close()));
     await cluster.close();
   });
+  const warnings: string[] = [];
+  const events = new EventEmitter();
+  const log = (message: string) => {
+    test.diagnostic(message.split("\n")[0]!);
+    warnings.push(message);
+    events.emit("warning");
+  };
+  const logged = async (pattern: RegExp) => {
+    while (!warnings.some((it) => pattern.test(it))) await once(events, "warning");
+  };
   const connect = (options?: ClientOptions) => {
-    const log = (message: string) => test.diagnostic(message.split("\n")[0]!);
     clients.push(
       new Client({
         bootstrap: cluster.bootstrap,
@@ -44,13 +54,28 @@ export async function setup(test: TestContext, settings: ClusterOptions = {}) {
     const program = `import { Client } from "ottla"; const client = new Client(); ${code}; await client.close();`;
     execFileSync(process.execPath, ["--input-type=module", "-e", program], {
       env: cluster.env,
+      stdio: "pipe",
+      killSignal: "SIGKILL",
       timeout: PATIENCE_MS,
     });
   };
   const client = connect();
   await client.createTopic("t", { partitions: 1 });
   const write = (...values: string[]) => Promise.all(values.map((it) => client.send("t", it)));
-  return { cluster, client, connect, cli, runBlocking, write };
+  return { cluster, client, connect, cli, logged, runBlocking, warnings, write };
+}
+
+/** Returns code for `runBlocking` that outlasts a timeout, by the clock of the node. */
+export function outlast(timeoutMs: number): string {
+  return `await client.createTopic("timer", { partitions: 1, ifNotExists: true });
+    await client.send("timer", "", { delayMs: ${timeoutMs} });
+    await (await client.worker("timer").take()).accept()`;
+}
+
+export function replaceEnv(test: TestContext, variables: Record<string, string>): void {
+  const { env } = process;
+  process.env = variables;
+  test.after(() => (process.env = env));
 }
 
 export async function take<T>(source: AsyncIterable<T>, count: number): Promise<T[]> {

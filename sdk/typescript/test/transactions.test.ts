@@ -140,3 +140,27 @@ test("a signal ends the offset commit of a transaction", { timeout: 60_000 }, as
   await cluster.resume(1);
   assert.deepEqual(await texts(consumer, 1), ["a"]);
 });
+
+test("a transaction fails if its topic is created again", async (t) => {
+  const { client } = await setup(t);
+  const body = async (transaction: Transaction) => {
+    await transaction.send("t", "old");
+    await client.deleteTopic("t");
+    await client.createTopic("t", { partitions: 1 });
+    await transaction.enqueue("t", "new");
+  };
+  await assert.rejects(client.producer({ transactionalId: "id" }).transaction(body), NotFoundError);
+});
+
+test("closing a producer within its transaction does not hang", async (t) => {
+  const { client } = await setup(t);
+  const producer = client.producer({
+    transactionalId: "id",
+    transactionTimeoutMs: 1_000,
+    deliveryTimeoutMs: 100,
+  });
+  await assert.rejects(
+    producer.transaction(() => producer.close()),
+    /the open transaction/,
+  );
+});

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { once } from "node:events";
 import { AbortError, LeaseLostError, NotFoundError, Postpone, Reject, type Job } from "ottla";
-import { setup, texts } from "./setup.js";
+import { outlast, setup, take, texts } from "./setup.js";
 
 test("the outcome of a handler settles its job", async (t) => {
   const { client, write } = await setup(t);
@@ -102,4 +102,101 @@ test("a job's signal aborts when its lease expires without a response", async (t
   await aborted;
   assert.ok(signal.reason instanceof LeaseLostError);
   assert.ok(!settled.signal.aborted);
+});
+
+test("a job has a delay, a priority and an ID", async (t) => {
+  const { client } = await setup(t);
+  await client.configureQueue("t", { topics: ["t"], priorities: true, repeatWindowMs: 600_000 });
+  await Promise.all([
+    client.send("t", "later", { delayMs: 3_600_000 }),
+    client.send("t", "first", { jobId: "id" }),
+    client.send("t", "duplicate", { jobId: "id" }),
+    client.send("t", "last"),
+    client.send("t", "urgent", { priority: 9 }),
+  ]);
+  const jobs = await take(client.worker("t"), 3);
+  assert.deepEqual(
+    jobs.map((it) => `${it.text()} ${it.key}`),
+    ["urgent null", "first id", "last null"],
+  );
+  await assert.rejects(client.send("t", "", { priority: 10 }), RangeError);
+});
+
+test("a job keeps its lease while the node drops a blocked worker", async (t) => {
+  const { client, connect, runBlocking, write } = await setup(t);
+  await write("a", "b");
+  const worker = connect({ timeoutMs: 10_000, silenceTimeoutMs: 6_000 }).worker("t", {
+    leaseMs: 300_000,
+  });
+  const [early, late] = await take(worker, 2);
+  const unsent = early!.accept();
+  runBlocking(outlast(20_000));
+  await Promise.all([unsent, late!.accept()]);
+  const { ready, leased, later } = (await client.describeQueue("t")).group!;
+  assert.equal(ready + leased + later, 0n);
+});
+
+test("handlers that block in turn lose neither their connection nor their leases", async (t) => {
+  const { client, connect, runBlocking, write } = await setup(t);
+  await write(..."abcde");
+  const worker = connect({ silenceTimeoutMs: 3_000 }).worker("t", { leaseMs: 15_000 });
+  const seen: string[] = [];
+  const handle = (job: Job) => {
+    runBlocking(outlast(3_000));
+    if (seen.push(job.text() + job.deliveries) === 5) worker.stop();
+  };
+  await worker.run(handle, { concurrency: 5 });
+  assert.deepEqual(seen.toSorted(), ["a1", "b1", "c1", "d1", "e1"]);
+  const { ready, leased, later } = (await client.describeQueue("t")).group!;
+  assert.equal(ready + leased + later, 0n);
+});
+
+test("a job that arrives during a blocking handler starts after that one's settlement", async (t) => {
+  const { client, runBlocking, warnings, write } = await setup(t);
+  await write("a");
+  const worker = client.worker("t", { leaseMs: 300_000 });
+  const handle = (job: Job) => {
+    if (job.text() === "a") return runBlocking(`await client.send("t", "b"); ${outlast(1_000)}`);
+    worker.stop();
+    runBlocking(`while ((await client.describeQueue("t")).group.leased > 1n);`);
+  };
+  await worker.run(handle, { concurrency: 2 });
+  assert.deepEqual(warnings, []);
+});
+
+test("a hung handler loses its job at the time limit", async (t) => {
+  const { client, write } = await setup(t);
+  await client.configureQueue("t", { topics: ["t"], firstPauseMs: 1 });
+  await write("a");
+  const worker = client.worker("t");
+  const jobs: Job[] = [];
+  await worker.run((job) => (jobs.push(job) === 1 ? new Promise(() => {}) : worker.stop()), {
+    timeLimitMs: 50,
+  });
+  assert.match(jobs[0]!.signal.reason.message, /time limit/);
+  assert.equal(jobs[1]!.deliveries, 2);
+});
+
+test("a thread is replaced after the time limit or its exit", async (t) => {
+  const { client, write } = await setup(t);
+  await client.createTopic("t-dead", { partitions: 1 });
+  await client.configureQueue("t", { topics: ["t"], maxDeliveries: 1 });
+  await write("spin", "accept", "exit", "reject");
+  await assert.rejects(
+    client.worker("t").run(new URL("missing.js", import.meta.url)),
+    /Cannot find/,
+  );
+  await assert.rejects(
+    client.worker("t").run(new URL("setup.js", import.meta.url)),
+    /did not call/,
+  );
+  const worker = client.worker("t");
+  const running = worker.run(new URL("thread-handler.js", import.meta.url), { timeLimitMs: 3_000 });
+  const letters = await take(client.consumer("t-dead"), 3);
+  const causes = Object.fromEntries(letters.map((it) => [it.text(), String(it.headers)]));
+  assert.match(causes.spin!, /time limit/);
+  assert.match(causes.exit!, /exited with 3/);
+  assert.match(causes.reject!, /delivery 1/);
+  worker.stop();
+  await running;
 });

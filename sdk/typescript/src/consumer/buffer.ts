@@ -1,12 +1,12 @@
 import { Condition } from "../async.js";
 import type { OttlaError } from "../errors.js";
 import type { ConsumedRecord } from "../record.js";
+import type { MemoryBudget } from "./budget.js";
 import type { Chunk } from "./chunk.js";
 import type { Cursor } from "./cursor.js";
 
 /** The fetched records that wait for the application. */
 export class FetchBuffer {
-  size = 0;
   /** Records may be delivered until this time of `leaseClock`. */
   lease = Infinity;
   polledAt = 0;
@@ -14,12 +14,18 @@ export class FetchBuffer {
   readonly busy: Cursor[] = [];
   /** Notified when `take` may have a new result. */
   readonly readable = new Condition();
-  /** Notified when a chunk is gone, or a revoked partition is no longer busy. */
+  /** Notified when a revoked partition is no longer busy. */
   readonly progress = new Condition();
   #chunks: Chunk[] = [];
   readonly #errors = new Map<Cursor, OttlaError>();
   /** The last record that was taken, until it is processed. It has no chunk after a `drop`. */
   #last?: { record: ConsumedRecord; cursor: Cursor; chunk?: Chunk; isInterrupted: boolean };
+
+  constructor(
+    readonly budget: MemoryBudget,
+    /** Fetches a partition again from its `delivered` offset. */
+    private readonly refetch: (cursor: Cursor) => void,
+  ) {}
 
   /** Makes the next `take` repeat a record that was taken alone, unless `markProcessed` precedes it. */
   interrupt(record: ConsumedRecord): void {
@@ -35,7 +41,8 @@ export class FetchBuffer {
         this.#chunks.unshift(chunk);
         this.#charge(chunk);
       }
-      chunk?.unread();
+      if (chunk) chunk.unread();
+      else this.refetch(cursor);
     }
     this.markProcessed();
   }
@@ -80,13 +87,13 @@ export class FetchBuffer {
 
   #free(chunk: Chunk): void {
     chunk.cursor.chunks--;
-    this.size -= chunk.size;
-    this.progress.notify();
+    chunk.cursor.chunkFreed.notify();
+    this.budget.release(chunk.size);
   }
 
   #charge(chunk: Chunk): void {
     chunk.cursor.chunks++;
-    this.size += chunk.size;
+    this.budget.charge(chunk.size);
   }
 
   add(chunk: Chunk): void {

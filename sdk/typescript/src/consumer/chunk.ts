@@ -5,7 +5,13 @@ import { ConsumedRecord, type RecordFields } from "../record.js";
 import type { Cursor } from "./cursor.js";
 
 // Each tag is the field number times 8, plus the wire type.
-const FETCH_RESPONSE = { nextOffset: 0x28, records: 0x32, throttleMs: 0x40 };
+const FETCH_RESPONSE = {
+  highWatermark: 0x10,
+  nextOffset: 0x28,
+  records: 0x32,
+  throttleMs: 0x40,
+  lastStableOffset: 0x48,
+};
 const RECORD_SET = { records: 0x0a };
 const RECORD = {
   offset: 0x08,
@@ -20,6 +26,8 @@ const RECORD = {
 export class Chunk {
   readonly size: number;
   readonly nextOffset: bigint = 0n;
+  /** The offset up to which the partition can be read. */
+  readonly endOffset: bigint;
   readonly throttleMs: number = 0;
   readonly #records: BinaryReader;
   #lastPosition = 0;
@@ -30,13 +38,18 @@ export class Chunk {
   ) {
     const reader = new BinaryReader(response);
     let records: Uint8Array = Buffer.alloc(0);
+    let highWatermark = 0n;
+    let lastStableOffset: bigint | undefined;
     while (reader.pos < reader.len) {
       const tag = reader.uint32();
       if (tag === FETCH_RESPONSE.nextOffset) this.nextOffset = BigInt(reader.uint64());
+      else if (tag === FETCH_RESPONSE.highWatermark) highWatermark = BigInt(reader.uint64());
+      else if (tag === FETCH_RESPONSE.lastStableOffset) lastStableOffset = BigInt(reader.uint64());
       else if (tag === FETCH_RESPONSE.records) records = reader.bytes();
       else if (tag === FETCH_RESPONSE.throttleMs) this.throttleMs = reader.uint32();
       else reader.skip(tag & 7);
     }
+    this.endOffset = lastStableOffset ?? highWatermark;
     this.size = response.length;
     this.#records = new BinaryReader(records);
   }

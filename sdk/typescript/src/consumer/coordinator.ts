@@ -27,6 +27,7 @@ interface Settings {
   group: string;
   instanceId: string | undefined;
   maxPollIntervalMs: number;
+  sessionTimeoutMs: number | undefined;
   subscription: Subscription;
 }
 
@@ -59,13 +60,14 @@ export class Coordinator {
     heartbeat: Heartbeat<PartitionKey>,
     signal: AbortSignal,
   ): Promise<HeartbeatResponse> {
-    const { group, instanceId, maxPollIntervalMs, subscription } = this.settings;
-    const { clientId } = this.cluster.transport;
+    const { group, instanceId, maxPollIntervalMs, sessionTimeoutMs, subscription } = this.settings;
+    const { clientId } = this.cluster.transport.settings;
     const sent = request(GroupService.method.heartbeat, {
       ...(heartbeat.epoch ? {} : { instanceId, clientId, rebalanceTimeoutMs: maxPollIntervalMs }),
       group,
       memberId: this.#memberId,
       memberEpoch: heartbeat.epoch,
+      sessionTimeoutMs,
       sequence: ++this.#sequence,
       subscription: heartbeat.hasSubscription ? subscription : undefined,
       owned: heartbeat.owned && { topics: byTopic(heartbeat.owned.map(parseKey)) },
@@ -83,7 +85,7 @@ export class Coordinator {
   }
 
   /** Waits until no open transaction can change the offset. */
-  async committed(partition: Partition, signal: AbortSignal): Promise<FetchOffsetsResponse> {
+  async committed(partition: Partition, signal?: AbortSignal): Promise<FetchOffsetsResponse> {
     const sent = request(GroupService.method.fetchOffsets, {
       group: this.settings.group,
       partitions: byTopic([partition]),
@@ -99,7 +101,7 @@ export class Coordinator {
   /** `currentEpoch` throws if the member has lost a partition, which the coordinator does not check. */
   async commit(
     offsets: (Partition & { offset: bigint })[],
-    currentEpoch: () => number,
+    currentEpoch: () => number | undefined,
     transaction?: TransactionIdentity,
     signal?: AbortSignal,
   ): Promise<void> {
@@ -108,10 +110,11 @@ export class Coordinator {
     let indefinite = false;
     while (offsets.length) {
       try {
+        const memberEpoch = currentEpoch();
         const sent = request(GroupService.method.commitOffsets, {
           group: this.settings.group,
-          memberId: this.#memberId,
-          memberEpoch: currentEpoch(),
+          memberId: memberEpoch === undefined ? undefined : this.#memberId,
+          memberEpoch,
           offsets: offsets.slice(0, MAX_OFFSETS_PER_COMMIT),
           transaction,
         });

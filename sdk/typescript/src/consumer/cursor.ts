@@ -1,3 +1,4 @@
+import { Condition } from "../async.js";
 import type { TopicPartition } from "../record.js";
 
 export interface Partition extends TopicPartition {
@@ -16,6 +17,10 @@ export function parseKey(key: PartitionKey): Partition {
   return { topic, topicId: Buffer.from(id, "hex"), partition: Number(partition) };
 }
 
+export function nameOf({ topic, partition }: TopicPartition): string {
+  return `${topic}-${partition}`;
+}
+
 export const UNKNOWN = -1n;
 
 /** The progress in one partition. Each offset is that of a next record. */
@@ -29,10 +34,17 @@ export class Cursor {
   /** Unlike `delivered`, this does not advance over transaction markers. */
   afterLastRecord = UNKNOWN;
   chunks = 0;
+  readonly chunkFreed = new Condition();
+  /** The progress of this member before it lost the partition. */
+  beforeLoss?: Cursor;
   isRevoked = false;
   fetching?: AbortController;
 
   constructor(readonly key: PartitionKey) {
     this.partition = parseKey(key);
+  }
+
+  get topicPartition(): TopicPartition {
+    return { topic: this.partition.topic, partition: this.partition.partition };
   }
 }

@@ -1,52 +1,82 @@
-import { checkSignal, sleep } from "../async.js";
-import type { Cluster } from "../cluster.js";
-import { NotFoundError, OffsetOutOfRangeError } from "../errors.js";
+import { abortable, backoff, checkSignal, sleep } from "../async.js";
+import { unknownPartition, type Cluster } from "../cluster.js";
+import {
+  DeadlineExceededError,
+  NotFoundError,
+  OffsetOutOfRangeError,
+  type OttlaError,
+} from "../errors.js";
 import {
   LogService,
   OffsetPosition,
   type IsolationLevel,
 } from "../generated/ottla/v1/log_service_pb.js";
+import type { TopicPartition } from "../record.js";
 import { toError } from "../status.js";
 import { request } from "../transport.js";
+import { MemoryBudget } from "./budget.js";
 import { FetchBuffer } from "./buffer.js";
-import { Chunk } from "./chunk.js";
 import type { Coordinator } from "./coordinator.js";
-import { Cursor, keyOf, UNKNOWN, type Partition, type PartitionKey } from "./cursor.js";
+import { Cursor, keyOf, nameOf, UNKNOWN, type Partition, type PartitionKey } from "./cursor.js";
+import { FetchSession } from "./fetch-session.js";
 
-const FETCH_WAIT_MS = 5_000;
 const ERROR_BACKOFF_MS = 1_000;
-// Each call is costly in grpc-js. A partition's share of `bufferBytes` also limits a fetch.
-const MAX_FETCH_BYTES = 4 * 1024 * 1024;
 const CHUNKS_PER_PARTITION = 2;
+const ENDS = { earliest: OffsetPosition.EARLIEST, latest: OffsetPosition.LATEST };
 
 interface Settings {
   startsAtEnd: boolean;
   isolation: IsolationLevel;
   skipDeleted: boolean;
   bufferBytes: number;
+  partitions: readonly number[] | undefined;
 }
 
 /** Prefetches the assigned partitions into a buffer. */
 export class Fetcher {
-  readonly buffer = new FetchBuffer();
+  readonly buffer: FetchBuffer;
   readonly cursors = new Map<PartitionKey, Cursor>();
+  readonly #paused = new Set<string>();
 
   constructor(
     private readonly cluster: Cluster,
     private readonly settings: Settings,
     private readonly coordinator: Coordinator | undefined,
-  ) {}
+    private readonly commit: () => Promise<void> | undefined,
+  ) {
+    // The other half is for the responses to long polls.
+    const budget = new MemoryBudget(Math.ceil(settings.bufferBytes / 2));
+    this.buffer = new FetchBuffer(budget, (cursor) => this.#restart(cursor));
+  }
 
-  /** Reads all partitions of the topics. Those that appear later are read from their start. */
+  owns(cursor: Cursor): boolean {
+    return this.cursors.get(cursor.key) === cursor;
+  }
+
+  /** Returns the cursors by `nameOf`. Those of a re-created topic replace the earlier ones. */
+  byName(): Map<string, Cursor> {
+    return new Map(Array.from(this.cursors.values(), (it) => [nameOf(it.partition), it]));
+  }
+
+  /** Reads the chosen partitions of the topics, or all. Later ones are read from their start. */
   async discover(topics: string[], isFirst: boolean, signal: AbortSignal): Promise<void> {
+    const chosen = this.settings.partitions;
     for (const topic of topics) {
-      const { topicId, partitions } = await this.cluster.topics.get(topic, performance.now());
-      for (const { partition } of partitions) {
-        const cursor = new Cursor(keyOf({ topic, topicId, partition }));
-        if (this.cursors.has(cursor.key)) continue;
+      const { topicId, partitions } = chosen
+        ? (await this.cluster.describeTopic(topic, signal)).topic!
+        : await abortable(this.cluster.topics.get(topic, performance.now()), signal);
+      for (const partition of chosen ?? partitions.keys()) {
+        if (!partitions[partition]) throw unknownPartition(topic, partition);
+        const key = keyOf({ topic, topicId, partition });
+        if (this.cursors.has(key)) continue;
+        const cursor = new Cursor(key);
         // Resolved now, so that the caller misses nothing that it writes next.
-        if (isFirst && this.settings.startsAtEnd)
-          cursor.start = await this.#listOffset(cursor.partition, true, signal);
+        if (this.settings.startsAtEnd)
+          cursor.start = await this.listOffset(
+            cursor.partition,
+            isFirst ? "latest" : "earliest",
+            signal,
+          );
         if (!signal.aborted) this.read(cursor);
       }
     }
@@ -54,13 +84,37 @@ export class Fetcher {
 
   /** Starts or restarts a partition, by default at its committed offset. */
   read(cursor: Cursor, offset: bigint = UNKNOWN): void {
-    this.stop(cursor);
     this.cursors.set(cursor.key, cursor);
     cursor.delivered = cursor.processed = offset;
     cursor.afterLastRecord = UNKNOWN;
-    if (cursor.isRevoked) return;
+    this.#restart(cursor);
+  }
+
+  #restart(cursor: Cursor): void {
+    this.stop(cursor);
+    if (cursor.isRevoked || !this.owns(cursor)) return;
     cursor.fetching = new AbortController();
-    void this.#run(cursor, offset, cursor.fetching.signal);
+    this.#run(cursor, cursor.fetching.signal).catch((error) =>
+      this.buffer.fail(cursor, toError(error)),
+    );
+  }
+
+  /** Drops the prefetched records, so that they take no memory from other partitions. */
+  pause(partitions: readonly TopicPartition[]): void {
+    const names = partitions.map(nameOf).filter((it) => !this.#paused.has(it));
+    for (const name of names) this.#paused.add(name);
+    this.#restartNamed(new Set(names));
+  }
+
+  resume(partitions: readonly TopicPartition[] | undefined): void {
+    const names = partitions?.map(nameOf) ?? [...this.#paused];
+    this.#restartNamed(new Set(names.filter((it) => this.#paused.delete(it))));
+  }
+
+  #restartNamed(names: Set<string>): void {
+    if (!names.size) return;
+    for (const cursor of this.cursors.values())
+      if (names.has(nameOf(cursor.partition))) this.#restart(cursor);
   }
 
   stop(cursor: Cursor): void {
@@ -73,99 +127,102 @@ export class Fetcher {
     this.cursors.clear();
   }
 
-  async #run(cursor: Cursor, offset: bigint, signal: AbortSignal): Promise<void> {
-    const { topic, partition } = cursor.partition;
+  async #run(cursor: Cursor, signal: AbortSignal): Promise<void> {
+    const { cluster, settings } = this;
+    const name = nameOf(cursor.partition);
+    const session = new FetchSession(cluster, this.buffer, cursor, settings.isolation);
+    let offset = cursor.delivered;
+    let outage: { warnAt: number; nextDelay: () => number } | undefined;
     while (!signal.aborted) {
+      const startedAt = performance.now();
       try {
-        if (offset === UNKNOWN) {
-          offset = await this.#firstOffset(cursor, signal);
-          checkSignal(signal);
-          cursor.delivered = cursor.processed = offset;
-        } else if (
-          cursor.chunks >= CHUNKS_PER_PARTITION ||
-          this.buffer.size >= this.settings.bufferBytes
-        ) {
-          await this.buffer.progress.wait(Infinity, signal);
-        } else {
-          offset = await this.#fetch(cursor, offset, signal);
+        if (offset === UNKNOWN) offset = await this.#initialize(cursor, signal);
+        else if (this.#paused.has(name)) return;
+        else if (cursor.chunks >= CHUNKS_PER_PARTITION)
+          await cursor.chunkFreed.wait(Infinity, signal);
+        else {
+          const { nextOffset, throttleMs } = await session.fetch(offset, this.cursors.size, signal);
+          offset = nextOffset;
+          if (throttleMs) await sleep(throttleMs, signal);
         }
+        outage = undefined;
       } catch (cause) {
         if (signal.aborted) return;
         const error = toError(cause);
-        this.cluster.log.warn(`cannot read ${topic}-${partition}: ${error}`);
-        const logStart = BigInt(error.metadata.log_start_offset ?? UNKNOWN);
-        if (
-          this.settings.skipDeleted &&
-          offset < logStart &&
-          error instanceof OffsetOutOfRangeError
-        ) {
-          offset = logStart;
+        const message = `cannot read ${name}: ${error}`;
+        if (error.retriable) {
+          // A long poll that lasted this long has ended the previous outage.
+          if (performance.now() - startedAt > cluster.timeoutMs) outage = undefined;
+          outage ??= { warnAt: cluster.deadline(), nextDelay: backoff() };
+          if (error instanceof DeadlineExceededError || performance.now() > outage.warnAt)
+            cluster.log.warnAbout(`read ${cursor.partition.topic}`, message);
+          await sleep(Math.max(outage.nextDelay(), error.retryAfterMs), signal);
           continue;
         }
-        // A group revokes the partitions of a deleted topic.
-        const isDeleted = cause instanceof NotFoundError;
-        if (!error.retriable && !cursor.chunks && !(isDeleted && this.coordinator)) {
-          this.buffer.fail(
-            cursor,
-            error.with({ metadata: { ...error.metadata, topic, partition: String(partition) } }),
-          );
-          if (isDeleted) {
-            this.cursors.delete(cursor.key);
-            return;
-          }
+        cluster.log.warn(message);
+        const logStart = BigInt(error.metadata.log_start_offset ?? UNKNOWN);
+        if (settings.skipDeleted && offset < logStart && error instanceof OffsetOutOfRangeError) {
+          offset = logStart;
+        } else {
+          this.#report(cursor, error);
+          await sleep(ERROR_BACKOFF_MS, signal);
         }
-        await sleep(ERROR_BACKOFF_MS, signal);
       }
     }
   }
 
-  /** Returns the next offset. */
-  async #fetch(cursor: Cursor, offset: bigint, signal: AbortSignal): Promise<bigint> {
-    const { topic, topicId, partition } = cursor.partition;
-    const { bufferBytes, isolation } = this.settings;
-    const share = Math.ceil(bufferBytes / (CHUNKS_PER_PARTITION * this.cursors.size));
-    const sent = request(LogService.method.fetch, {
-      ...cursor.partition,
-      offset,
-      isolation,
-      maxBytes: Math.min(MAX_FETCH_BYTES, share),
-      maxWaitMs: FETCH_WAIT_MS,
-    });
-    const chunk = await this.cluster.call(
-      { ...sent, decode: (response) => new Chunk(cursor, response) },
-      {
-        route: this.cluster.leader(topic, partition, topicId),
-        deadline: this.cluster.deadline() + FETCH_WAIT_MS,
-        signal,
-      },
-    );
+  /** Passes a permanent error to the application, once that has taken the partition's records. */
+  #report(cursor: Cursor, error: OttlaError): void {
+    const isDeleted = error instanceof NotFoundError;
+    // A group revokes the partitions of a deleted topic from its members.
+    if (cursor.chunks || (isDeleted && this.coordinator && !this.settings.partitions)) return;
+    const { topic, partition } = cursor.partition;
+    const metadata = { ...error.metadata, topic, partition: String(partition) };
+    this.buffer.fail(cursor, error.with({ metadata }));
+    if (!isDeleted) return;
+    this.cursors.delete(cursor.key);
+    cursor.fetching?.abort();
+  }
+
+  async #initialize(cursor: Cursor, signal: AbortSignal): Promise<bigint> {
+    const { offset, committed } = await this.firstOffset(cursor, signal);
     checkSignal(signal);
-    if (chunk.nextOffset > offset) {
-      this.buffer.add(chunk);
-      offset = chunk.nextOffset;
-    }
-    if (chunk.throttleMs) await sleep(chunk.throttleMs, signal);
-    return offset;
+    // A member whose every record outlasts the session could otherwise never commit one.
+    const earlier = cursor.beforeLoss;
+    const isAhead = earlier && earlier.committed <= committed && offset < earlier.processed;
+    cursor.beforeLoss = undefined;
+    cursor.committed = committed;
+    cursor.delivered = cursor.processed = isAhead ? earlier.processed : offset;
+    if (isAhead) await this.commit();
+    return cursor.delivered;
   }
 
-  async #firstOffset(cursor: Cursor, signal: AbortSignal): Promise<bigint> {
-    let isEnd = false;
-    if (this.coordinator) {
-      const { offsets, appeared } = await this.coordinator.committed(cursor.partition, signal);
-      cursor.committed = offsets[0]?.offset ?? UNKNOWN;
-      if (cursor.committed !== UNKNOWN) return cursor.committed;
-      isEnd = this.settings.startsAtEnd && !appeared.length;
+  async firstOffset(
+    cursor: Cursor,
+    signal?: AbortSignal,
+  ): Promise<{ offset: bigint; committed: bigint }> {
+    const found = await this.coordinator?.committed(cursor.partition, signal);
+    const committed = found?.offsets[0]?.offset ?? UNKNOWN;
+    if (committed !== UNKNOWN) return { offset: committed, committed };
+    if (cursor.start === UNKNOWN) {
+      const isEnd = this.settings.startsAtEnd && !found?.appeared.length;
+      const start = await this.listOffset(cursor.partition, isEnd ? "latest" : "earliest", signal);
+      if (cursor.start === UNKNOWN) cursor.start = start;
     }
-    if (cursor.start === UNKNOWN)
-      cursor.start = await this.#listOffset(cursor.partition, isEnd, signal);
-    return cursor.start;
+    return { offset: cursor.start, committed };
   }
 
-  async #listOffset(source: Partition, isEnd: boolean, signal: AbortSignal): Promise<bigint> {
-    const position = isEnd ? OffsetPosition.LATEST : OffsetPosition.EARLIEST;
+  /** Finds an end of the partition, or the first record from a timestamp on. */
+  async listOffset(
+    source: Partition,
+    target: keyof typeof ENDS | bigint,
+    signal?: AbortSignal,
+  ): Promise<bigint> {
     const sent = request(LogService.method.listOffsets, {
       ...source,
-      position,
+      ...(typeof target === "bigint"
+        ? { position: OffsetPosition.TIMESTAMP, timestampMs: target }
+        : { position: ENDS[target] }),
       isolation: this.settings.isolation,
     });
     const route = this.cluster.leader(source.topic, source.partition, source.topicId);

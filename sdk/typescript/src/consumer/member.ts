@@ -1,14 +1,18 @@
-import { backoff, checkSignal, Condition, Deferred, Mutex, sleep } from "../async.js";
+import { backoff, Condition, Scope, sleep } from "../async.js";
 import { leaseClock } from "../clock.js";
 import type { Cluster } from "../cluster.js";
-import { DeadlineExceededError, PartitionsLostError, type OttlaError } from "../errors.js";
+import { PartitionsLostError, type OttlaError } from "../errors.js";
 import { toError } from "../status.js";
-import type { Coordinator, Subscription, TransactionIdentity } from "./coordinator.js";
-import { Cursor, keyOf, UNKNOWN, type PartitionKey } from "./cursor.js";
+import type { CallbackQueue } from "./callbacks.js";
+import { COMMIT_INTERVAL_MS, type Committer } from "./committer.js";
+import type { Coordinator, Subscription } from "./coordinator.js";
+import { Cursor, keyOf, type PartitionKey } from "./cursor.js";
 import type { Fetcher } from "./fetcher.js";
 import { Membership, type Rejection } from "./membership.js";
+import { Pacer } from "./pacer.js";
 
-const COMMIT_INTERVAL_MS = 1_000;
+// After this long without a poll, the next one waits as long for a heartbeat that is due.
+const CATCH_UP_MS = 500;
 
 function rejectionOf(error: OttlaError): Rejection | undefined {
   if (PartitionsLostError.reasons.includes(error.reason)) return "fenced";
@@ -16,24 +20,33 @@ function rejectionOf(error: OttlaError): Rejection | undefined {
   return error.retriable ? undefined : "fatal";
 }
 
-/** Keeps a fetcher's partitions in step with the group, and commits their offsets. */
+/** Keeps a fetcher's partitions in step with the group. */
 export class GroupMember {
-  /** Set if the coordinator has rejected the member permanently. */
+  /** Set if the coordinator has rejected the member permanently, or a background task has failed. */
   error?: OttlaError;
+  readonly pacer: Pacer;
   readonly #state = new Membership<PartitionKey>();
   readonly #changed = new Condition();
-  readonly #commits = new Mutex();
-  readonly #lifetime = new AbortController();
+  readonly #lifetime = new Scope();
   #heartbeats?: Promise<void>;
-  #hasLostRecords = false;
+  #heartbeatFailure?: OttlaError;
+  /** The partitions that were lost since the last assignment. */
+  readonly #lost = new Map<PartitionKey, Cursor>();
   #isClosing = false;
 
   constructor(
-    readonly cluster: Cluster,
+    private readonly cluster: Cluster,
     private readonly coordinator: Coordinator,
     private readonly fetcher: Fetcher,
-    public autoCommit: boolean,
-  ) {}
+    private readonly committer: Committer,
+    private readonly callbacks: CallbackQueue | undefined,
+  ) {
+    this.pacer = new Pacer(this.#group, cluster.log);
+  }
+
+  get epoch(): number {
+    return this.#state.epoch;
+  }
 
   get #group(): string {
     return this.coordinator.settings.group;
@@ -41,8 +54,35 @@ export class GroupMember {
 
   start(): void {
     this.fetcher.buffer.polledAt = leaseClock();
-    this.#heartbeats = this.#sendHeartbeats().finally(() => this.#lifetime.abort());
-    void this.#supervise();
+    this.#heartbeats = this.#guard(this.#sendHeartbeats()).finally(() => this.#lifetime.abort());
+    void this.#guard(this.#supervise());
+    this.pacer.start(this.#lifetime.signal);
+    this.#checkTopics();
+  }
+
+  /** Makes the next poll throw if a background task fails. */
+  #guard(task: Promise<void>): Promise<void> {
+    return task.catch((cause) => {
+      this.error ??= toError(cause);
+      this.#lifetime.abort();
+    });
+  }
+
+  #checkTopics(): void {
+    const { topics } = this.coordinator.settings.subscription;
+    void this.cluster.warnOfMissingTopics(`group ${this.#group}`, topics, this.#lifetime.signal);
+  }
+
+  /** Lets a heartbeat complete after slow processing, which may block the event loop again. */
+  async catchUp(timeoutMs: number, signal?: AbortSignal): Promise<void> {
+    let now = leaseClock();
+    if (now - this.fetcher.buffer.polledAt < CATCH_UP_MS) return;
+    const until = now + Math.min(timeoutMs, CATCH_UP_MS);
+    for (; now < until; now = leaseClock()) {
+      const { deadline } = this.#state;
+      if (signal?.aborted || (now < deadline && deadline < Infinity)) return;
+      await this.#changed.wait(until - now, signal);
+    }
   }
 
   async #sendHeartbeats(): Promise<void> {
@@ -68,9 +108,11 @@ export class GroupMember {
           sessionTimeoutMs,
           assigned,
         );
+        this.pacer.leaseMs = sessionTimeoutMs || Infinity;
+        this.#heartbeatFailure = undefined;
         nextDelay = backoff();
       } catch (cause) {
-        const error = toError(cause);
+        const error = (this.#heartbeatFailure = toError(cause));
         this.cluster.log.info(`a heartbeat in group ${this.#group} failed: ${error}`);
         const delayMs = Math.max(nextDelay(), error.retryAfterMs);
         const rejection = rejectionOf(error);
@@ -84,9 +126,10 @@ export class GroupMember {
 
   async #supervise(): Promise<void> {
     const state = this.#state;
-    let warnAt = this.cluster.deadline();
+    // This counts ticks, so that a blocked event loop is not taken for an outage.
+    let outageMs = 0;
     while (await sleep(COMMIT_INTERVAL_MS, this.#lifetime.signal)) {
-      await this.#commitAutomatically();
+      await this.committer.commitAutomatically();
       if (this.#isClosing) return;
       const now = leaseClock();
       if (now - this.fetcher.buffer.polledAt < this.coordinator.settings.maxPollIntervalMs) {
@@ -96,11 +139,13 @@ export class GroupMember {
         state.onLeave(now, "idle");
       }
       this.#applyChanges();
-      if (now < state.lease || state.phase === "idle") {
-        warnAt = this.cluster.deadline();
-      } else if (performance.now() > warnAt) {
-        this.cluster.log.warn(`the coordinator of group ${this.#group} does not respond`);
-        warnAt = this.cluster.deadline();
+      outageMs = now < state.lease || state.phase === "idle" ? 0 : outageMs + COMMIT_INTERVAL_MS;
+      if (outageMs >= this.cluster.timeoutMs) {
+        const cause = this.#heartbeatFailure ?? this.cluster.lastFailure;
+        this.cluster.log.warn(
+          `no heartbeat in group ${this.#group} succeeds: ${cause?.message ?? "no response"}`,
+        );
+        outageMs = 0;
       }
     }
   }
@@ -112,7 +157,7 @@ export class GroupMember {
       const [kind, keys] = change;
       this.cluster.log.info(`group ${this.#group}: ${kind} ${keys.length} partitions`);
       if (kind === "start") {
-        for (const key of keys) fetcher.read(new Cursor(key));
+        this.#assign(keys.map((it) => new Cursor(it)));
         continue;
       }
       const cursors = keys.map((it) => fetcher.cursors.get(it)!);
@@ -120,33 +165,51 @@ export class GroupMember {
         cursor.isRevoked = true;
         fetcher.stop(cursor);
       }
-      if (kind === "lose") this.#release(cursors);
-      else void this.#revoke(cursors);
+      if (kind === "lose") this.#lose(cursors);
+      else void this.#guard(this.#revoke(cursors));
     }
     fetcher.buffer.lease = this.#state.lease;
     fetcher.buffer.readable.notify();
     this.#changed.notify();
   }
 
+  #assign(cursors: Cursor[]): void {
+    for (const cursor of cursors) {
+      cursor.beforeLoss = this.#lost.get(cursor.key);
+      this.fetcher.read(cursor);
+    }
+    this.#lost.clear();
+    this.callbacks?.assign(cursors);
+  }
+
+  #lose(cursors: Cursor[]): void {
+    for (const cursor of cursors) cursor.beforeLoss = undefined;
+    if (this.committer.autoCommit) for (const cursor of cursors) this.#lost.set(cursor.key, cursor);
+    this.callbacks?.lose(cursors);
+    this.#release(cursors);
+  }
+
   async #revoke(cursors: Cursor[]): Promise<void> {
     const { busy, progress } = this.fetcher.buffer;
-    while (!this.#isClosing && busy.some((it) => cursors.includes(it))) await progress.wait();
-    await this.#commitAutomatically();
+    let isConfirmed = !this.callbacks;
+    void this.callbacks?.revoke(cursors).then(() => {
+      isConfirmed = true;
+      progress.notify();
+    });
+    const isInUse = () => !isConfirmed || busy.some((it) => cursors.includes(it));
+    while (!this.#isClosing && isInUse()) await progress.wait();
+    await this.committer.commitAutomatically();
     // A commit that arrived late would rewind the next owner.
-    await this.#commits.run(() => {
+    await this.committer.whenIdle(() => {
       this.#release(cursors);
       this.#applyChanges();
     });
   }
 
-  #owns(cursor: Cursor): boolean {
-    return this.fetcher.cursors.get(cursor.key) === cursor;
-  }
-
   #release(cursors: Cursor[]): void {
-    const owned = cursors.filter((it) => this.#owns(it));
+    const owned = cursors.filter((it) => this.fetcher.owns(it));
     for (const cursor of owned) this.fetcher.cursors.delete(cursor.key);
-    this.#hasLostRecords ||= owned.some((it) => it.afterLastRecord > it.committed);
+    this.committer.onReleased(owned);
     this.#state.onReleased(
       leaseClock(),
       owned.map((it) => it.key),
@@ -155,83 +218,19 @@ export class GroupMember {
 
   subscribe(subscription: Subscription): void {
     this.coordinator.settings.subscription = subscription;
+    if (this.#heartbeats) this.#checkTopics();
     this.#state.onSubscribe(leaseClock());
     this.#applyChanges();
   }
 
-  /** Returns to the committed offsets. */
-  rewind(): void {
-    this.#hasLostRecords = false;
-    for (const cursor of this.fetcher.cursors.values()) this.fetcher.read(cursor);
-  }
-
-  /** Commits all delivered records. Returns whether any offset changed. */
-  commit(transaction?: TransactionIdentity, signal?: AbortSignal): Promise<boolean> {
-    this.fetcher.buffer.markProcessed();
-    // The application may poll again while this commit waits for an earlier one.
-    const limits = this.autoCommit
-      ? undefined
-      : new Map(Array.from(this.fetcher.cursors.values(), (it) => [it, it.processed]));
-    return this.#commits.run(async () => {
-      checkSignal(signal);
-      const hasOffsets = await this.#commitProcessed(transaction, limits, signal);
-      if (!this.#hasLostRecords) return hasOffsets;
-      this.#hasLostRecords = false;
-      throw new PartitionsLostError("partitions with uncommitted records were reassigned", {
-        indefinite: hasOffsets,
-      });
-    });
-  }
-
-  async #commitProcessed(
-    transaction?: TransactionIdentity,
-    limits?: Map<Cursor, bigint>,
-    signal?: AbortSignal,
-  ): Promise<boolean> {
-    const due = [...this.fetcher.cursors.values()]
-      .map((cursor) => {
-        const limit = limits ? (limits.get(cursor) ?? UNKNOWN) : cursor.processed;
-        const offset = limit < cursor.processed ? limit : cursor.processed;
-        return { ...cursor.partition, offset, cursor };
-      })
-      .filter((it) => it.offset !== UNKNOWN && it.offset !== it.cursor.committed);
-    const currentEpoch = () => {
-      if (due.every((it) => this.#owns(it.cursor))) return this.#state.epoch;
-      throw new PartitionsLostError("the member lost its partitions during a commit");
-    };
-    await this.coordinator.commit(due, currentEpoch, transaction, signal);
-    for (const { cursor, offset } of due) cursor.committed = offset;
-    return due.length > 0;
-  }
-
-  async #commitAutomatically(): Promise<void> {
-    try {
-      if (this.autoCommit && !this.#isClosing)
-        await this.#commits.run(() => this.#commitProcessed());
-    } catch (error) {
-      this.cluster.log.warn(`cannot commit in group ${this.#group}: ${error}`);
-    }
-  }
-
   async close(): Promise<void> {
     this.#isClosing = true;
-    // The final commit is queued before the release of the partitions.
-    const commit = new Deferred<unknown>();
-    if (this.autoCommit)
-      this.#commits.run(() => this.#commitProcessed()).then(commit.resolve, commit.reject);
-    else commit.resolve(undefined);
     this.fetcher.buffer.progress.notify();
     this.#state.onLeave(leaseClock(), "ended");
     this.#applyChanges();
-    const timer = setTimeout(() => {
-      this.#lifetime.abort();
-      commit.reject(
-        new DeadlineExceededError("the final commit did not succeed in time", { indefinite: true }),
-      );
-    }, this.cluster.timeoutMs);
-    await Promise.allSettled([commit.promise, this.#heartbeats]);
+    const timer = setTimeout(() => this.#lifetime.abort(), this.cluster.timeoutMs);
+    await this.#heartbeats;
     clearTimeout(timer);
     this.#release([...this.fetcher.cursors.values()]);
-    await commit.promise;
   }
 }

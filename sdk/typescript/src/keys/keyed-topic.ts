@@ -2,6 +2,7 @@ import { abortable, backoff, checkSignal, type Cancellable } from "../async.js";
 import type { Cluster, Route } from "../cluster.js";
 import { ConflictError, OttlaError } from "../errors.js";
 import { KeyService } from "../generated/ottla/v1/key_service_pb.js";
+import { withToJson } from "../json.js";
 import { partitionForKey } from "../producer/partitioner.js";
 import { ConsumedRecord } from "../record.js";
 import { throwDefinite } from "../status.js";
@@ -109,7 +110,7 @@ export class KeyedTopic {
       });
       const { baseOffset, ...response } = await this.#call(sent, route, signal, deadline);
       const lastOffset = baseOffset + BigInt(encoded.length - 1);
-      return { topic, partition: response.partition, baseOffset, lastOffset };
+      return withToJson({ topic, partition: response.partition, baseOffset, lastOffset });
     } catch (error) {
       if (!(error instanceof ConflictError)) throw error;
       const { message, metadata, reason } = error;

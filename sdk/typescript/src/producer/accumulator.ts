@@ -6,48 +6,39 @@ import {
   Condition,
   Deferred,
   Scope,
-  type Cancellable,
+  withTimeout,
 } from "../async.js";
-import { unknownPartition, type Cluster } from "../cluster.js";
-import { BufferFullError, ClosedError, DeadlineExceededError, type OttlaError } from "../errors.js";
-import type { Data, Headers, Position } from "../record.js";
+import { topicRecreated, unknownPartition, type Cluster } from "../cluster.js";
+import { BufferFullError, ClosedError, type OttlaError } from "../errors.js";
+import type { Position } from "../record.js";
 import { toError } from "../status.js";
 import { requireIntegers, requireName } from "../validate.js";
-import { encodeRecord, toBytes } from "./encoding.js";
-import { hashKey } from "./partitioner.js";
+import { unwatchAtExit, watchAtExit } from "./exit.js";
+import type { Compression } from "./record-batch.js";
+import { prepareRecord, type SendOptions, type WaitOptions } from "./send-options.js";
 import { Sender, type Identity, type PendingRecord, type SenderContext } from "./sender.js";
 
 // An estimate of the heap objects of a buffered record.
 const RECORD_OVERHEAD_BYTES = 192;
 const METADATA_MAX_AGE_MS = 10_000;
 
-export interface SendOptions extends Cancellable {
-  key?: Data;
-  headers?: Headers;
-  /** Default: by the key's hash, or any partition for a record without a key. */
-  partition?: number;
-  /** Milliseconds since the Unix epoch. Default: now. */
-  timestampMs?: number;
-}
-
 export interface Settings {
   lingerMs: number;
   batchBytes: number;
   bufferBytes: number;
   deliveryTimeoutMs: number;
+  compression: Compression | undefined;
   transactionalId: string | undefined;
-}
-
-interface RoutedRecord extends PendingRecord {
-  partition: number | undefined;
-  keyHash: number | undefined;
 }
 
 class Topic {
   readonly senders = new Map<number, Sender>();
   /** The records that wait for metadata, and all later ones, which must not overtake them. */
-  readonly waiting: RoutedRecord[] = [];
+  readonly waiting: PendingRecord[] = [];
   loading?: Promise<void>;
+  id?: Uint8Array;
+  /** Another topic has this name now, so the senders must return their records. */
+  isRecreated = false;
   partitions = 0;
   batchBytes = 0;
   refreshAt = 0;
@@ -59,12 +50,14 @@ class Topic {
 
 /** Assigns the records of a producer or a transaction to partitions, and limits their memory. */
 export class Accumulator {
-  hasRecords = false;
   readonly #topics = new Map<string, Topic>();
   readonly #space = new Condition();
   readonly #lifetime = new Scope();
   readonly #context: SenderContext;
   #buffered = 0;
+  #appended = 0;
+  #completed = 0;
+  #repartitions = 0;
   #isClosed = false;
   /** What the next flush throws. */
   #failure?: unknown;
@@ -79,23 +72,36 @@ export class Accumulator {
     this.#context = { ...settings, cluster, identity, signal: this.#lifetime.signal, onComplete };
   }
 
-  async send(topic: string, value: Data, options: SendOptions = {}): Promise<Position> {
-    const delivery = new Deferred<Position>();
-    this.#append(topic, value, options, delivery);
-    return abortable(delivery.promise, options.signal, true);
+  get hasRecords(): boolean {
+    return this.#appended > 0;
   }
 
-  async enqueue(topic: string, value: Data, options: SendOptions = {}): Promise<void> {
+  #wait<T>(work: Promise<T>, { signal, timeoutMs }: WaitOptions): Promise<T> {
+    return withTimeout(abortable(work, signal, true), timeoutMs, () =>
+      this.cluster.timeoutError("the write", true),
+    );
+  }
+
+  async send(topic: string, value: unknown, options: SendOptions = {}): Promise<Position> {
+    const delivery = new Deferred<Position>();
+    this.#append(topic, value, options, delivery);
+    return this.#wait(delivery.promise, options);
+  }
+
+  async enqueue(topic: string, value: unknown, options: SendOptions = {}): Promise<void> {
     this.#append(topic, value, options);
+    const deadline =
+      options.timeoutMs === undefined ? Infinity : performance.now() + options.timeoutMs;
     // The other half is for the records of concurrent callers.
     while (this.#buffered > this.settings.bufferBytes / 2) {
       this.#flushSenders();
-      await this.#space.wait(Infinity, options.signal);
+      if (performance.now() >= deadline) throw this.cluster.timeoutError("the write", true);
+      await this.#space.wait(deadline - performance.now(), options.signal);
       if (options.signal?.aborted) throw abortError(options.signal, true);
     }
   }
 
-  #append(name: string, value: Data, options: SendOptions, delivery?: Deferred<Position>): void {
+  #append(name: string, value: unknown, options: SendOptions, delivery?: Deferred<Position>): void {
     try {
       this.#buffer(name, value, options, delivery);
     } catch (error) {
@@ -111,16 +117,14 @@ export class Accumulator {
 
   #buffer(
     name: string,
-    value: Data,
+    value: unknown,
     options: SendOptions,
     delivery: Deferred<Position> | undefined,
   ): void {
-    const { key = null, headers, partition, timestampMs = Date.now(), signal } = options;
+    const { partition, signal } = options;
     checkSignal(signal);
     if (this.#isClosed) throw new ClosedError("the producer or its transaction has ended");
-    if (partition !== undefined) requireIntegers(0, { partition });
-    const keyBytes = toBytes(key);
-    const bytes = encodeRecord(keyBytes, toBytes(value), headers, timestampMs);
+    const { bytes, keyHash } = prepareRecord(value, options, this.cluster.log);
     if (this.#buffered >= this.settings.bufferBytes) {
       throw new BufferFullError("the producer's buffer is full: await `enqueue` for backpressure", {
         retriable: true,
@@ -135,10 +139,11 @@ export class Accumulator {
       createdAt: performance.now(),
       delivery,
       partition,
-      keyHash: keyBytes ? hashKey(keyBytes) : undefined,
+      keyHash,
+      order: this.#appended++,
     };
+    if (!this.#buffered) watchAtExit(this);
     this.#buffered += size;
-    this.hasRecords = true;
     // An active producer refreshes in the background. After a pause, the record waits for it.
     const overdueMs = record.createdAt - topic.refreshAt;
     if (topic.loading || overdueMs > METADATA_MAX_AGE_MS || (partition ?? 0) >= topic.partitions) {
@@ -153,7 +158,7 @@ export class Accumulator {
     }
   }
 
-  #route(topic: Topic, record: RoutedRecord): void {
+  #route(topic: Topic, record: PendingRecord): void {
     if (
       record.partition === undefined &&
       record.keyHash === undefined &&
@@ -166,8 +171,12 @@ export class Accumulator {
     if (partition >= topic.partitions)
       return this.#complete([record], unknownPartition(topic.name, partition));
     let sender = topic.senders.get(partition);
-    if (!sender)
-      topic.senders.set(partition, (sender = new Sender(this.#context, topic.name, partition)));
+    if (!sender) {
+      sender = new Sender(this.#context, topic.name, topic.id!, partition, (records) =>
+        this.#repartition(topic, records),
+      );
+      topic.senders.set(partition, sender);
+    }
     sender.add(record, topic.batchBytes);
   }
 
@@ -177,38 +186,53 @@ export class Accumulator {
     if (topic.waiting.some((it) => !found.partitions[it.partition ?? 0])) {
       found = (await this.cluster.describeTopic(topic.name)).topic!;
     }
+    if (topic.senders.size && Buffer.compare(topic.id!, found.topicId) !== 0) {
+      if (!this.settings.transactionalId) return this.#repartition(topic, []);
+      const error = topicRecreated(found);
+      this.#failTransaction(error);
+      throw error;
+    }
+    topic.id = found.topicId;
     topic.partitions = found.partitions.length;
     topic.batchBytes = Math.min(this.settings.batchBytes, found.maxMessageBytes || Infinity);
   }
 
-  /** Other callers share the lookup, so only the wait ends at the deadline. */
-  async #refreshUntil(topic: Topic, deadline: number, cause?: OttlaError): Promise<void> {
-    const result = new Deferred();
-    const timer = setTimeout(
-      () => {
-        const message = `no metadata for topic \`${topic.name}\`: ${cause?.message ?? "no response"}`;
-        result.reject(new DeadlineExceededError(message, { retriable: true, cause }));
-      },
-      Math.max(0, deadline - performance.now()),
-    );
-    this.#refresh(topic).then(result.resolve, result.reject);
-    await abortable(result.promise, this.#lifetime.signal).finally(() => clearTimeout(timer));
+  #repartition(topic: Topic, records: PendingRecord[]): void {
+    for (const record of records) topic.waiting.push(record);
+    topic.isRecreated = true;
+    this.#repartitions++;
+    topic.loading ??= this.#load(topic);
+  }
+
+  /** Collects the records of a deleted topic's senders, in the order of their calls. */
+  async #retireSenders(topic: Topic): Promise<void> {
+    await Promise.all(Array.from(topic.senders.values(), (it) => it.flush()));
+    topic.senders.clear();
+    topic.waiting.sort((a, b) => a.order - b.order);
+    topic.partitions = 0;
+    topic.isRecreated = false;
+    // Sequences restart, and an older node may have written the previous ones to the new topic.
+    this.#context.identity = undefined;
   }
 
   async #load(topic: Topic): Promise<void> {
     const { waiting } = topic;
-    const deadlineOf = (it: RoutedRecord) => it.createdAt + this.settings.deliveryTimeoutMs;
-    let lastCause: OttlaError | undefined;
-    while (waiting[0]) {
+    const deadlineOf = (it: PendingRecord) => it.createdAt + this.settings.deliveryTimeoutMs;
+    const expired = () => this.cluster.timeoutError(`the lookup of topic \`${topic.name}\``, false);
+    for (;;) {
+      if (topic.isRecreated) await this.#retireSenders(topic);
+      if (!waiting[0]) break;
       try {
-        await this.#refreshUntil(topic, deadlineOf(waiting[0]), lastCause);
-        break;
+        // Other callers share the lookup, so only the wait ends at the deadline.
+        const lookup = abortable(this.#refresh(topic), this.#lifetime.signal);
+        await withTimeout(lookup, deadlineOf(waiting[0]) - performance.now(), expired);
+        if (!topic.isRecreated) break;
       } catch (cause) {
+        if (topic.isRecreated) continue;
         const error = toError(cause).with({ indefinite: false });
         const isFinal = !error.retriable || this.#lifetime.signal.aborted;
         // With earlier metadata, the senders retry the records.
         if (topic.partitions && !isFinal) break;
-        if (error.cause) lastCause = toError(error.cause);
         const now = performance.now();
         const failed = waiting.findLastIndex((it) => isFinal || deadlineOf(it) <= now) + 1;
         if (failed) this.#complete(waiting.splice(0, failed), error);
@@ -223,6 +247,8 @@ export class Accumulator {
 
   #complete(records: PendingRecord[], error?: OttlaError): void {
     for (const record of records) this.#buffered -= record.size;
+    this.#completed += records.length;
+    if (!this.#buffered) unwatchAtExit(this);
     this.#space.notify();
     if (!error) return;
     for (const record of records) record.delivery?.reject(error);
@@ -243,14 +269,28 @@ export class Accumulator {
     );
   }
 
-  async flush(signal?: AbortSignal): Promise<void> {
-    const loaded = Promise.all(Array.from(this.#topics.values(), (it) => it.loading));
-    const reportedBefore = this.#reported;
-    await abortable(
-      loaded.then(() => Promise.all(this.#flushSenders())),
-      signal,
-      true,
+  /** Waits until all records so far are written or have failed. */
+  async drain(): Promise<void> {
+    let repartitions;
+    do {
+      repartitions = this.#repartitions;
+      await Promise.all(Array.from(this.#topics.values(), (it) => it.loading));
+      await Promise.all(this.#flushSenders());
+    } while (repartitions !== this.#repartitions);
+  }
+
+  reportUnwritten(): void {
+    const count = this.#appended - this.#completed;
+    this.cluster.log.error(
+      `the process exits with ${count} unacknowledged records: await \`close()\` first`,
     );
+  }
+
+  async flush({ signal, timeoutMs, ...rest }: WaitOptions): Promise<void> {
+    this.cluster.log.warnUnknown("flush", rest);
+    requireIntegers(0, { timeoutMs });
+    const reportedBefore = this.#reported;
+    await this.#wait(this.drain(), { signal, timeoutMs });
     if (this.#failure) this.#reported = { error: this.#failure };
     this.#failure = undefined;
     // A failure that a concurrent flush has thrown may concern this caller's records too.
@@ -260,7 +300,7 @@ export class Accumulator {
   /** Rejects further records, and flushes. */
   close(signal?: AbortSignal): Promise<void> {
     this.#isClosed = true;
-    return this.flush(signal);
+    return this.flush({ signal });
   }
 
   /** Rejects further records, and fails those that are not acknowledged. */

@@ -3,6 +3,7 @@
 import { isUint8Array } from "node:util/types";
 import { RecordTooLargeError } from "../errors.js";
 import type { Data, Headers } from "../record.js";
+import { traceHeaders } from "../tracing.js";
 
 const MAX_RECORD_BYTES = 65 * 1024 * 1024;
 
@@ -44,6 +45,11 @@ function putBytes(target: Buffer, at: number, tag: number, bytes: Uint8Array | n
   return at + bytes.length;
 }
 
+export function headerPairs(headers: Headers | undefined): (readonly [string, Data])[] {
+  if (!headers) return [];
+  return Symbol.iterator in headers ? [...headers] : Object.entries(headers);
+}
+
 function encodeHeader(pair: readonly [string, Data]): Buffer {
   if (!Array.isArray(pair) || typeof pair[0] !== "string") {
     throw new TypeError("a header must be a pair of a name and a value");
@@ -65,9 +71,11 @@ export function encodeRecord(
   if (!Number.isSafeInteger(timestampMs) || timestampMs < 0) {
     throw new RangeError(`timestampMs must be a non-negative integer, not ${timestampMs}`);
   }
-  const encoded = headers
-    ? Array.from(Symbol.iterator in headers ? headers : Object.entries(headers), encodeHeader)
-    : [];
+  const pairs = headerPairs(headers);
+  const trace = traceHeaders();
+  // The caller's own context takes precedence.
+  if (!trace.some(([name]) => pairs.some((it) => it[0] === name))) pairs.push(...trace);
+  const encoded = pairs.map(encodeHeader);
   let size = bytesSize(key) + bytesSize(value) + numberSize(timestampMs);
   for (const header of encoded) size += bytesSize(header);
   if (size > MAX_RECORD_BYTES)

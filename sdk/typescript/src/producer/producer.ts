@@ -1,9 +1,10 @@
-import type { Cancellable } from "../async.js";
 import type { Cluster } from "../cluster.js";
 import { ClosedError } from "../errors.js";
 import type { Data, Position } from "../record.js";
 import { rejectUnknown, requireIntegers } from "../validate.js";
-import { Accumulator, type SendOptions } from "./accumulator.js";
+import { Accumulator } from "./accumulator.js";
+import { requireCompression, type Compression } from "./record-batch.js";
+import type { SendOptions, TypedSendOptions, WaitOptions } from "./send-options.js";
 import { TransactionManager, type Transaction, type TransactionOptions } from "./transactions.js";
 
 export interface ProducerOptions {
@@ -15,6 +16,8 @@ export interface ProducerOptions {
   bufferBytes?: number;
   /** How long a record is retried. Default: 120 s. */
   deliveryTimeoutMs?: number;
+  /** Compresses each batch. `zstd` needs Node 22.15. Default: none. */
+  compression?: Compression;
   /** Enables transactions, and fences earlier producers with this ID. */
   transactionalId?: string;
   /** Default: 60 s. */
@@ -41,6 +44,7 @@ export class Producer implements AsyncDisposable {
       batchBytes = 1024 * 1024,
       bufferBytes = 32 * 1024 * 1024,
       deliveryTimeoutMs = 120_000,
+      compression,
       transactionalId,
       transactionTimeoutMs = 60_000,
       ...rest
@@ -50,25 +54,37 @@ export class Producer implements AsyncDisposable {
     requireIntegers(1, { batchBytes, bufferBytes, deliveryTimeoutMs, transactionTimeoutMs });
     if (lingerMs >= deliveryTimeoutMs)
       throw new RangeError("lingerMs must be less than deliveryTimeoutMs");
-    const settings = { lingerMs, batchBytes, bufferBytes, deliveryTimeoutMs, transactionalId };
+    if (compression !== undefined) requireCompression(compression);
+    const settings = {
+      lingerMs,
+      batchBytes,
+      bufferBytes,
+      deliveryTimeoutMs,
+      compression,
+      transactionalId,
+    };
     this.#records = new Accumulator(cluster, settings);
     if (transactionalId)
       this.#transactions = new TransactionManager(cluster, settings, transactionTimeoutMs);
   }
 
   /** Resolves when all in-sync replicas have the record. An abort does not withdraw it. */
+  send<T>(topic: string, value: T, options: TypedSendOptions<T>): Promise<Position>;
+  send(topic: string, value: Data, options?: SendOptions): Promise<Position>;
   send(topic: string, value: Data, options?: SendOptions): Promise<Position> {
     return this.#transactions ? outsideTransaction() : this.#records.send(topic, value, options);
   }
 
   /** Buffers a record, and waits while the buffer is over half full. `flush` reports a failure. */
+  enqueue<T>(topic: string, value: T, options: TypedSendOptions<T>): Promise<void>;
+  enqueue(topic: string, value: Data, options?: SendOptions): Promise<void>;
   enqueue(topic: string, value: Data, options?: SendOptions): Promise<void> {
     return this.#transactions ? outsideTransaction() : this.#records.enqueue(topic, value, options);
   }
 
   /** Waits for all records so far. Rejects if an enqueued record has failed since the last flush. */
-  flush({ signal }: Cancellable = {}): Promise<void> {
-    return this.#records.flush(signal);
+  flush(options: WaitOptions = {}): Promise<void> {
+    return this.#records.flush(options);
   }
 
   /** Commits the records of `body` atomically, or aborts them if it throws. */
@@ -86,8 +102,7 @@ export class Producer implements AsyncDisposable {
   close(): Promise<void> {
     return (this.#closing ??= this.#records
       .close()
-      .finally(() => Promise.allSettled([this.#transactions?.running]))
-      .finally(() => this.#transactions?.aborting)
+      .finally(() => this.#transactions?.finish())
       .finally(this.onClose));
   }
 

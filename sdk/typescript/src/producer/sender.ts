@@ -3,10 +3,12 @@ import type { Cluster } from "../cluster.js";
 import type { OttlaError } from "../errors.js";
 import { LogService } from "../generated/ottla/v1/log_service_pb.js";
 import { ProducerService } from "../generated/ottla/v1/producer_service_pb.js";
+import { withToJson } from "../json.js";
 import type { Position } from "../record.js";
 import { toError } from "../status.js";
 import { request } from "../transport.js";
 import { appendRecords } from "./encoding.js";
+import { encodeBatch, type Compression } from "./record-batch.js";
 
 export const MAX_EPOCH = 32_767;
 
@@ -20,6 +22,10 @@ export interface Identity {
 
 export interface PendingRecord {
   bytes: Buffer;
+  /** The position among the calls of the producer. */
+  order: number;
+  partition: number | undefined;
+  keyHash: number | undefined;
   /** The memory that the record is charged for. */
   size: number;
   /** The start of the delivery timeout, as a time of `performance.now()`. */
@@ -33,6 +39,7 @@ export interface SenderContext {
   cluster: Cluster;
   lingerMs: number;
   deliveryTimeoutMs: number;
+  compression: Compression | undefined;
   transactionalId: string | undefined;
   identity: Identity | undefined;
   signal: AbortSignal;
@@ -56,11 +63,15 @@ export class Sender {
   #identity?: Identity;
   #sequence = 0;
   #needsNewId = false;
+  #isTopicRecreated = false;
 
   constructor(
     private readonly context: SenderContext,
     private readonly topic: string,
+    private readonly topicId: Uint8Array,
     private readonly partition: number,
+    /** Takes back the unwritten records if the topic was deleted and created again. */
+    private readonly onRecreated: (records: PendingRecord[]) => void,
   ) {}
 
   /** Whether the record fits into an open batch. */
@@ -100,24 +111,14 @@ export class Sender {
   }
 
   async #write(records: PendingRecord[], deadline: number): Promise<void> {
-    const { topic, partition } = this;
-    const { cluster, transactionalId, signal, onComplete } = this.context;
+    if (this.#isTopicRecreated) return this.onRecreated(records);
+    const { topic, topicId, partition } = this;
+    const { cluster, signal, onComplete } = this.context;
     let response;
     try {
-      const { producerId, producerEpoch } = (this.#identity ??= await this.#initialize(deadline));
-      const producer = { producerId, producerEpoch, baseSequence: this.#sequence };
-      const sent = request(LogService.method.produce, {
-        topic,
-        partition,
-        transactionalId,
-        producer,
-      });
-      sent.body = appendRecords(
-        sent.body,
-        records.map((it) => it.bytes),
-      );
-      response = await cluster.call(sent, {
-        route: cluster.leader(topic, partition),
+      this.#identity ??= await this.#initialize(deadline);
+      response = await cluster.call(await this.#encode(records, this.#identity), {
+        route: cluster.leader(topic, partition, topicId),
         deadline,
         signal,
       });
@@ -127,15 +128,37 @@ export class Sender {
     const { baseOffset, throttleMs } = response;
     this.#sequence = (this.#sequence + records.length) % 2 ** 31;
     records.forEach((it, index) =>
-      it.delivery?.resolve({ topic, partition, offset: baseOffset! + BigInt(index) }),
+      it.delivery?.resolve(withToJson({ topic, partition, offset: baseOffset! + BigInt(index) })),
     );
     onComplete(records);
     if (throttleMs) await sleep(throttleMs, signal);
   }
 
+  async #encode(records: PendingRecord[], { producerId, producerEpoch }: Identity) {
+    const { compression, transactionalId } = this.context;
+    const { topic, topicId, partition } = this;
+    const target = { topic, topicId, partition, transactionalId };
+    const producer = { producerId, producerEpoch, baseSequence: this.#sequence };
+    const encoded = records.map((it) => it.bytes);
+    if (compression) {
+      const value = await encodeBatch(encoded, compression, producer, Boolean(transactionalId));
+      return request(LogService.method.produce, {
+        ...target,
+        payload: { case: "recordBatch", value },
+      });
+    }
+    const sent = request(LogService.method.produce, { ...target, producer });
+    return { ...sent, body: appendRecords(sent.body, encoded) };
+  }
+
   async #recover(records: PendingRecord[], deadline: number, error: OttlaError): Promise<void> {
     const { transactionalId, onComplete } = this.context;
     if (!this.#identity) return onComplete(records, error.with({ indefinite: false }));
+    // Older nodes ignore the topic ID, so an indefinite attempt may have reached the new topic.
+    if (error.metadata.topic_id_now && !error.indefinite && !transactionalId) {
+      this.#isTopicRecreated = true;
+      return this.onRecreated(records);
+    }
     const isOutOfStep = ["OUT_OF_ORDER_SEQUENCE", "INVALID_PRODUCER_EPOCH"].includes(error.reason);
     if (!transactionalId && (error.indefinite || isOutOfStep)) {
       // A new epoch keeps the abandoned batch from being written after later ones.

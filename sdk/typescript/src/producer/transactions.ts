@@ -1,4 +1,4 @@
-import { abortable, checkSignal, onAbort, type Cancellable } from "../async.js";
+import { abortable, checkSignal, onAbort, withTimeout, type Cancellable } from "../async.js";
 import type { Cluster } from "../cluster.js";
 import type { Consumer } from "../consumer/consumer.js";
 import { OttlaError } from "../errors.js";
@@ -21,9 +21,9 @@ export interface TransactionOptions extends Cancellable {
 
 /** Runs the transactions of one producer, one at a time. */
 export class TransactionManager {
-  running?: Promise<unknown>;
+  #running?: Promise<unknown>;
   /** The abort of a failed transaction, which continues after a signal has ended the call. */
-  aborting: Promise<unknown> = Promise.resolve();
+  #aborting: Promise<unknown> = Promise.resolve();
   #identity?: ProducerIdentity;
   /** The coordinator has this identity, and no open transaction. */
   #isSettled = false;
@@ -42,14 +42,17 @@ export class TransactionManager {
     // A consumer in place of the options would silently commit no offsets.
     if ("poll" in options) throw new TypeError("pass the consumer as { consumer }");
     rejectUnknown(rest);
-    if (this.running) throw new TypeError("this producer already has an open transaction");
-    if (consumer && (consumer.member().autoCommit || consumer.member().cluster !== this.cluster)) {
+    if (this.#running) throw new TypeError("this producer already has an open transaction");
+    if (
+      consumer &&
+      (consumer.committer().autoCommit || consumer.committer().cluster !== this.cluster)
+    ) {
       throw new TypeError(
         "a transaction needs a consumer of the same client with `autoCommit: false`",
       );
     }
-    return (this.running = this.#run(body, consumer, signal).finally(
-      () => (this.running = undefined),
+    return (this.#running = this.#run(body, consumer, signal).finally(
+      () => (this.#running = undefined),
     ));
   }
 
@@ -59,13 +62,13 @@ export class TransactionManager {
     signal?: AbortSignal,
   ): Promise<T> {
     const { transactionalId, deliveryTimeoutMs } = this.settings;
-    const member = consumer?.member();
+    const committer = consumer?.committer();
     let records: Accumulator | undefined;
     let isCommitting = false;
     consumer?.lock();
     const detach = signal && onAbort(signal, () => records?.abort(signal.reason));
     try {
-      await abortable(this.aborting, signal);
+      await abortable(this.#aborting, signal);
       const producer = await this.#settle(signal);
       checkSignal(signal);
       this.#isSettled = false;
@@ -77,7 +80,8 @@ export class TransactionManager {
       await records.close(signal);
       const { producerId, producerEpoch } = producer;
       const identity = { transactionalId, producerId, producerEpoch };
-      const hasOffsets = member && (await abortable(member.commit(identity, signal), signal));
+      const hasOffsets =
+        committer && (await abortable(committer.commitDelivered(identity, signal), signal));
       if (records.hasRecords || hasOffsets) {
         isCommitting = true;
         const sent = request(TransactionService.method.endTransaction, {
@@ -92,12 +96,12 @@ export class TransactionManager {
       return result;
     } catch (error) {
       records?.abort(error);
-      member?.rewind();
+      committer?.rewind();
       if (records) {
-        this.aborting = this.#settle().catch((cause) =>
+        this.#aborting = this.#settle().catch((cause) =>
           this.cluster.log.warn(`cannot abort the transaction of ${transactionalId}: ${cause}`),
         );
-        await abortable(this.aborting, signal).catch(() => {});
+        await abortable(this.#aborting, signal).catch(() => {});
       }
       // Whatever was written, only `EndTransaction` can make it visible.
       throw error instanceof OttlaError && error.indefinite && !isCommitting
@@ -107,6 +111,17 @@ export class TransactionManager {
       detach?.();
       consumer?.unlock();
     }
+  }
+
+  /** Waits for the open transaction. The wait is limited, because its body may be the caller. */
+  async finish(): Promise<void> {
+    const expired = () => this.cluster.timeoutError("the open transaction", true);
+    await withTimeout(
+      Promise.allSettled([this.#running]),
+      this.timeoutMs + this.settings.deliveryTimeoutMs,
+      expired,
+    );
+    await this.#aborting;
   }
 
   /** Initializes the producer if necessary, which aborts an open transaction and fences its writes. */

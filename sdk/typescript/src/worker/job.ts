@@ -16,7 +16,7 @@ export class Job extends ConsumedRecord {
     this.#lease = lease;
   }
 
-  /** Aborts when the lease is lost or was not renewed in time. A long handler can then give up. */
+  /** Aborts at the time limit, and when the lease is lost or was not renewed in time. */
   get signal(): AbortSignal {
     return this.#lease.lost.signal;
   }

@@ -7,31 +7,30 @@ import {
   type SharedJob,
 } from "../generated/ottla/v1/share_service_pb.js";
 import type { Logger } from "../logger.js";
+import { requireDelay } from "../validate.js";
 import type { Session } from "./session.js";
 
 const RENEWALS_PER_LEASE = 3;
+const TICK_MS = 250;
 const MAX_CAUSE_CHARACTERS = 1_000;
 
 export interface Lease {
   readonly job: SharedJob;
   readonly lost: AbortController;
+  /** The earliest time of `leaseClock` at which the job may have reached the socket. */
+  readonly arrivedAfter: number;
   /** A conservative estimate of the expiry, as a time of `leaseClock`. */
   validUntil: number;
   renewalsInFlight: number;
   expiry?: NodeJS.Timeout;
 }
 
-export function requireDelay(delayMs: number): void {
-  if (!Number.isFinite(delayMs) || delayMs < 0 || delayMs > Number.MAX_SAFE_INTEGER) {
-    throw new RangeError(`delayMs must be a non-negative number, not ${delayMs}`);
-  }
-}
-
 /** Renews the leases of a worker until they are settled or lost. */
 export class Leases {
   readonly held = new Set<Lease>();
   #durationMs = 0;
-  #timer?: NodeJS.Timeout;
+  #renewals?: NodeJS.Timeout;
+  #ticks?: NodeJS.Timeout;
   #lastTick = 0;
   #previousTick = 0;
 
@@ -42,15 +41,17 @@ export class Leases {
 
   setDuration(durationMs: number): void {
     this.#durationMs = durationMs;
-    this.#lastTick ||= leaseClock();
-    clearInterval(this.#timer);
-    this.#timer = setInterval(() => this.#tick(), durationMs / RENEWALS_PER_LEASE);
-    this.#tick();
+    this.#previousTick ||= this.#lastTick = leaseClock();
+    this.#ticks ??= setInterval(() => {
+      this.#previousTick = this.#lastTick;
+      this.#lastTick = leaseClock();
+    }, TICK_MS);
+    clearInterval(this.#renewals);
+    this.#renewals = setInterval(() => this.#renewAll(), durationMs / RENEWALS_PER_LEASE);
+    this.#renewAll();
   }
 
-  #tick(): void {
-    this.#previousTick = this.#lastTick;
-    this.#lastTick = leaseClock();
+  #renewAll(): void {
     for (const lease of this.held) {
       if (lease.renewalsInFlight) continue;
       this.renew(lease).catch((error) => this.log.info(`cannot renew a lease: ${error}`));
@@ -60,8 +61,15 @@ export class Leases {
   add(job: SharedJob): Lease {
     // The job may have waited in the socket while the event loop was blocked. The loop reads
     // sockets between any two ticks, so the job arrived after the tick before the last.
-    const validUntil = this.#previousTick + this.#durationMs;
-    const lease = { job, lost: new AbortController(), validUntil, renewalsInFlight: 0 };
+    const arrivedAfter = this.#previousTick;
+    const validUntil = arrivedAfter + this.#durationMs;
+    const lease = {
+      job,
+      lost: new AbortController(),
+      arrivedAfter,
+      validUntil,
+      renewalsInFlight: 0,
+    };
     this.held.add(lease);
     // `validUntil` can be two ticks early, which would abort jobs whose leases are intact.
     this.#expireAfter(lease, this.#durationMs);
@@ -124,7 +132,8 @@ export class Leases {
   }
 
   loseAll(error: OttlaError): void {
-    clearInterval(this.#timer);
+    clearInterval(this.#ticks);
+    clearInterval(this.#renewals);
     const leases = [...this.held];
     for (const lease of leases) this.#remove(lease);
     for (const lease of leases) lease.lost.abort(error);

@@ -1,9 +1,10 @@
 import type { MessageInitShape } from "@bufbuild/protobuf";
-import { backoff, Deferred, sleep } from "../async.js";
+import { backoff, Deferred, setSteppedTimeout, sleep } from "../async.js";
+import { leaseClock } from "../clock.js";
 import type { Cluster } from "../cluster.js";
-import { ClosedError, DeadlineExceededError, type OttlaError } from "../errors.js";
+import { ClosedError, type OttlaError } from "../errors.js";
 import * as wire from "../generated/ottla/v1/share_service_pb.js";
-import { fromMessage, toError } from "../status.js";
+import { fromMessage, isTokenExpired, toError } from "../status.js";
 import type { Stream } from "../transport.js";
 
 type WorkStream = Stream<typeof wire.WorkRequestSchema>;
@@ -26,6 +27,8 @@ interface Listener {
 
 /** A `Work` stream that reconnects, and then resends its credit and unacknowledged settlements. */
 export class Session {
+  /** When the latest response was read, as a time of `leaseClock`. */
+  receivedAt = 0;
   readonly #joined = new Deferred<OttlaError | undefined>();
   readonly #lifetime = new AbortController();
   readonly #pending = new Map<bigint, Pending>();
@@ -45,7 +48,15 @@ export class Session {
 
   /** Resolves when the worker has joined, or with the reason why it could not. */
   connect(): Promise<OttlaError | undefined> {
-    this.#running ??= this.#run();
+    if (!this.#running) {
+      this.#running = this.#run().catch((error) => this.#end(toError(error)));
+      const { group, topics = [] } = this.start;
+      void this.cluster.warnOfMissingTopics(
+        `the worker of ${group}`,
+        topics,
+        this.#lifetime.signal,
+      );
+    }
     return this.#joined.promise;
   }
 
@@ -79,6 +90,7 @@ export class Session {
         // Skips the immediate retry, in case each stream fails after its first response.
         nextDelay();
       }
+      if (isTokenExpired(error)) deadline = Math.max(deadline, cluster.deadline());
       if (!error.retriable || performance.now() > deadline) return this.#end(error);
       cluster.log[address ? "info" : "warn"](
         `the worker of ${this.start.group} reconnects: ${error}`,
@@ -90,6 +102,7 @@ export class Session {
 
   #receive(response: wire.WorkResponse, stream: WorkStream): void {
     if (this.#hasSentClose || this.#lifetime.signal.aborted) return;
+    this.receivedAt = leaseClock();
     if (!this.#stream) {
       this.#stream = stream;
       this.#credit = 0;
@@ -127,12 +140,13 @@ export class Session {
     const expire = () =>
       this.#resolve(
         id,
-        new DeadlineExceededError("a settlement got no response", { indefinite: true }),
+        this.cluster.timeoutError("the settlement", true).with({ retriable: false }),
       );
     const pending = {
       settlement,
       result: new Deferred(),
-      timer: setTimeout(expire, this.cluster.timeoutMs),
+      // Another handler may block the event loop before the settlement is sent.
+      timer: setSteppedTimeout(expire, this.cluster.timeoutMs),
       attempts: 0,
     };
     this.#pending.set(id, pending);
@@ -146,7 +160,7 @@ export class Session {
     if (!pending) return;
     this.#pending.delete(id);
     this.#unsent.delete(pending);
-    clearTimeout(pending.timer);
+    clearInterval(pending.timer);
     // An earlier attempt may be what ended the lease.
     if (error)
       pending.result.reject(pending.attempts > 1 ? error.with({ indefinite: true }) : error);

@@ -1,23 +1,48 @@
+// A listener disables a signal's default action, so workers only postpone that action.
+
+import { drainBeforeSignal } from "../producer/exit.js";
+
 const SIGNALS = ["SIGTERM", "SIGINT"] as const;
+// How long the code after `run` has to end the process.
+const EXIT_GRACE_MS = 5_000;
 
 // All workers share one listener, because Node warns about more than ten.
-const callbacks = new Set<() => void>();
+const running = new Set<() => void>();
+const stopping = new Set<() => void>();
+let postponed: NodeJS.Signals | undefined;
 
-function remove(callback: () => void): void {
-  callbacks.delete(callback);
-  if (!callbacks.size) for (const name of SIGNALS) process.off(name, notify);
+function removeListeners(): void {
+  for (const name of SIGNALS) process.off(name, notify);
 }
 
-function notify(): void {
-  for (const callback of callbacks) {
-    remove(callback);
-    callback();
+function notify(signal: NodeJS.Signals): void {
+  // An application with its own listener decides when to exit.
+  if (process.listenerCount(signal) === 1) postponed = signal;
+  // Some libraries kill the process if their listener is the only one.
+  process.nextTick(removeListeners);
+  for (const stop of running) {
+    stopping.add(stop);
+    stop();
   }
+  running.clear();
 }
 
-/** Handles the first SIGTERM or SIGINT; a second has its usual effect. Returns a function to cancel. */
-export function onShutdown(callback: () => void): () => void {
-  if (!callbacks.size) for (const name of SIGNALS) process.on(name, notify);
-  callbacks.add(callback);
-  return () => remove(callback);
+async function raise(signal: NodeJS.Signals): Promise<void> {
+  await drainBeforeSignal();
+  process.kill(process.pid, signal);
+}
+
+/**
+ * Calls `stop` at the first SIGTERM or SIGINT; a second has its usual effect. Returns a function to
+ * call when the worker has closed.
+ */
+export function onShutdown(stop: () => void): () => void {
+  // The listener is first, so that it can count those that were added with `once`.
+  if (!running.size) for (const name of SIGNALS) process.prependListener(name, notify);
+  running.add(stop);
+  return () => {
+    if (running.delete(stop) && !running.size) removeListeners();
+    if (stopping.delete(stop) && !stopping.size && postponed)
+      setTimeout(raise, EXIT_GRACE_MS, postponed).unref();
+  };
 }

@@ -1,15 +1,21 @@
-import { inspect } from "node:util";
-import { abortable, checkSignal, Deferred, type Cancellable } from "../async.js";
+import { abortable, checkSignal, Deferred, withTimeout, type Cancellable } from "../async.js";
 import { leaseClock } from "../clock.js";
 import type { Cluster } from "../cluster.js";
-import { ClosedError, type OttlaError } from "../errors.js";
+import { ClosedError, DeadlineExceededError, type OttlaError } from "../errors.js";
 import { encodeFilters, type Filter } from "../filter.js";
 import { Verdict } from "../generated/ottla/v1/share_service_pb.js";
 import { rejectUnknown, requireIntegers, requireName } from "../validate.js";
 import { Job } from "./job.js";
-import { Leases, requireDelay, type Lease } from "./leases.js";
+import { Leases, type Lease } from "./leases.js";
+import { outcomeOf, runHandler, type Outcome } from "./outcome.js";
 import { Session } from "./session.js";
 import { onShutdown } from "./shutdown.js";
+import { HandlerThread } from "./thread.js";
+
+// A job that may have waited this long is renewed before it starts. No lease is shorter.
+const MAX_START_DELAY_MS = 750;
+
+type Handler = ((job: Job) => unknown) | URL;
 
 export interface WorkerOptions {
   /** Default: the queue's own, or else the topic with its name. */
@@ -26,19 +32,13 @@ export interface WorkerOptions {
 export interface RunOptions {
   /** The number of jobs in progress at once. Default: 1. */
   concurrency?: number;
+  /**
+   * Fails a job after this time, aborts its `signal`, and takes the next one. A thread is
+   * terminated, but a function runs until it returns. Default: no limit.
+   */
+  timeLimitMs?: number;
   /** Stops the worker gracefully, instead of SIGTERM and SIGINT. */
   signal?: AbortSignal;
-}
-
-/** Thrown by a handler to make its job a dead letter without retries. */
-export class Reject extends Error {}
-
-/** Thrown by a handler to delay its job without using up a delivery. */
-export class Postpone extends Error {
-  constructor(readonly delayMs: number) {
-    super(`postponed by ${delayMs} ms`);
-    requireDelay(delayMs);
-  }
 }
 
 /** An iterator of a queue's jobs, which leases only those that the application asks for. */
@@ -87,7 +87,8 @@ export class Worker implements AsyncIterable<Job>, AsyncDisposable {
   }
 
   /** Joins the queue, so that a temporary one gets all later records. The first take does this too. */
-  async open({ signal }: Cancellable = {}): Promise<void> {
+  async open({ signal, ...rest }: Cancellable = {}): Promise<void> {
+    this.cluster.log.warnUnknown("open", rest);
     const error = await abortable(this.#session.connect(), signal, true);
     if (error) throw error;
   }
@@ -115,10 +116,14 @@ export class Worker implements AsyncIterable<Job>, AsyncDisposable {
       if (this.#error) throw this.#error;
       const lease = await this.#request(signal);
       if (!lease) continue;
-      if (leaseClock() >= lease.validUntil) {
-        await abortable(this.#leases.renew(lease), signal).catch((error) =>
-          this.cluster.log.info(`skipping a job whose lease is in doubt: ${error}`),
-        );
+      // The round trip also delivers the settlements of handlers that blocked the event loop.
+      if (leaseClock() > lease.arrivedAfter + MAX_START_DELAY_MS) {
+        try {
+          do await abortable(this.#leases.renew(lease), signal);
+          while (leaseClock() > this.#session.receivedAt + MAX_START_DELAY_MS && !this.#isStopped);
+        } catch (error) {
+          this.cluster.log.info(`cannot confirm the lease of a job: ${error}`);
+        }
       }
       if (!this.#leases.held.has(lease)) continue;
       const isValid = leaseClock() < lease.validUntil && !lease.lost.signal.aborted;
@@ -129,7 +134,8 @@ export class Worker implements AsyncIterable<Job>, AsyncDisposable {
   }
 
   /** Leases one job. Returns undefined once the worker is stopped. */
-  take({ signal }: Cancellable = {}): Promise<Job | undefined> {
+  take({ signal, ...rest }: Cancellable = {}): Promise<Job | undefined> {
+    this.cluster.log.warnUnknown("take", rest);
     return this.#withLease((lease) => new Job(this.#leases, lease), signal);
   }
 
@@ -140,44 +146,65 @@ export class Worker implements AsyncIterable<Job>, AsyncDisposable {
   /**
    * Processes jobs until `stop`, SIGTERM or SIGINT, finishes those in progress, and closes. A job is
    * accepted if the handler returns, and retried if it throws anything but `Reject` or `Postpone`.
+   *
+   * For CPU-bound work, pass the URL of a module that calls `handleJobs`. It runs in `concurrency`
+   * worker threads.
    */
-  async run(handler: (job: Job) => unknown, options: RunOptions = {}): Promise<void> {
-    const { concurrency = 1, signal, ...rest } = options;
+  async run(handler: Handler, options: RunOptions = {}): Promise<void> {
+    const { concurrency = 1, timeLimitMs, signal, ...rest } = options;
     rejectUnknown(rest);
-    requireIntegers(1, { concurrency });
-    if (typeof handler !== "function") throw new TypeError("the handler must be a function");
+    requireIntegers(1, { concurrency, timeLimitMs });
+    if (typeof handler !== "function" && !(handler instanceof URL))
+      throw new TypeError("the handler must be a function, or the URL of a module");
     const stop = () => this.stop();
     signal?.addEventListener("abort", stop);
     if (signal?.aborted) stop();
     const detach = signal ? () => signal.removeEventListener("abort", stop) : onShutdown(stop);
-    const work = async () => {
-      while (!this.#isStopped) await this.#withLease((lease) => this.#handle(handler, lease));
-    };
+    const work = () => this.#work(handler, timeLimitMs).finally(stop);
     const results = await Promise.allSettled(Array.from({ length: concurrency }, work));
     await this.close();
     detach();
     for (const result of results) if (result.status === "rejected") throw result.reason;
   }
 
-  async #handle(handler: (job: Job) => unknown, lease: Lease): Promise<void> {
-    const leases = this.#leases;
-    const job = new Job(leases, lease);
-    try {
-      await handler(job);
-      leases.conclude(lease, Verdict.ACCEPT);
-    } catch (error) {
-      if (error instanceof Reject) return leases.conclude(lease, Verdict.REJECT, error.message);
-      if (error instanceof Postpone)
-        return leases.conclude(lease, Verdict.RETURN, "", error.delayMs);
-      leases.conclude(
-        lease,
-        Verdict.RELEASE,
-        error instanceof Error ? String(error) : inspect(error),
-      );
-      this.cluster.log.error(
-        `job ${job.offset} of ${job.topic}-${job.partition} failed: ${inspect(error)}`,
-      );
+  /** Processes one job at a time. */
+  async #work(handler: Handler, timeLimitMs: number | undefined): Promise<void> {
+    const next = (start: (lease: Lease) => Promise<Outcome>) =>
+      this.#withLease((lease) => this.#conclude(lease, start(lease), timeLimitMs));
+    if (typeof handler === "function") {
+      while (!this.#isStopped)
+        await next((lease) => runHandler(handler, new Job(this.#leases, lease)));
+      return;
     }
+    using thread = new HandlerThread(handler, this.cluster.timeoutMs, this.cluster.log);
+    while (!this.#isStopped) {
+      // A module that cannot load must not use up deliveries.
+      await thread.start();
+      await next((lease) => thread.run(lease));
+    }
+  }
+
+  async #conclude(
+    lease: Lease,
+    running: Promise<Outcome>,
+    timeLimitMs: number | undefined,
+  ): Promise<void> {
+    const expire = () => {
+      const error = new DeadlineExceededError(
+        `the job exceeded its time limit of ${timeLimitMs} ms`,
+      );
+      lease.lost.abort(error);
+      return error;
+    };
+    const { verdict, cause, delayMs, failure } = await withTimeout(
+      running,
+      timeLimitMs,
+      expire,
+    ).catch(outcomeOf);
+    this.#leases.conclude(lease, verdict, cause, delayMs);
+    const { topic, partition, record } = lease.job;
+    if (failure)
+      this.cluster.log.error(`job ${record!.offset} of ${topic}-${partition} failed: ${failure}`);
   }
 
   /** Takes no more jobs. Those in progress keep their leases. */

@@ -1,0 +1,78 @@
+import { abortable, checkSignal } from "../async.js";
+import type { Cluster, Route } from "../cluster.js";
+import { LogService, type IsolationLevel } from "../generated/ottla/v1/log_service_pb.js";
+import { request } from "../transport.js";
+import type { FetchBuffer } from "./buffer.js";
+import { Chunk } from "./chunk.js";
+import type { Cursor } from "./cursor.js";
+
+// Each poll waits up to twice as long, at random, so that the polls do not end together.
+const MIN_WAIT_MS = 60_000;
+const MAX_FETCH_BYTES = 1024 * 1024;
+
+/**
+ * The consecutive fetches of one partition. A partition that is behind reserves memory for a large
+ * response. One that has caught up would hold that memory indefinitely, so it polls for a small share.
+ */
+export class FetchSession {
+  readonly #route: Route;
+  #isBehind = false;
+  #failedAt = 0;
+
+  constructor(
+    private readonly cluster: Cluster,
+    private readonly buffer: FetchBuffer,
+    private readonly cursor: Cursor,
+    private readonly isolation: IsolationLevel,
+  ) {
+    const { topic, partition, topicId } = cursor.partition;
+    this.#route = cluster.leader(topic, partition, topicId);
+  }
+
+  /** Adds a response to the buffer. It does not retry, because a failed node must not hold memory. */
+  async fetch(
+    offset: bigint,
+    partitions: number,
+    signal: AbortSignal,
+  ): Promise<{ nextOffset: bigint; throttleMs: number }> {
+    const { cursor, isolation } = this;
+    const { budget } = this.buffer;
+    const maxBytes = Math.min(
+      MAX_FETCH_BYTES,
+      Math.ceil(budget.limit / (this.#isBehind ? 1 : partitions)),
+    );
+    const reserved = this.#isBehind ? maxBytes : 0;
+    const waitMs = this.#isBehind ? 0 : Math.round(MIN_WAIT_MS * (1 + Math.random()));
+    const sent = {
+      ...request(LogService.method.fetch, {
+        ...cursor.partition,
+        offset,
+        isolation,
+        maxBytes,
+        maxDecodedBytes: maxBytes,
+        maxWaitMs: waitMs,
+      }),
+      decode: (response: Buffer) => new Chunk(cursor, response),
+    };
+    await budget.reserve(reserved, signal);
+    try {
+      const address = await abortable(this.#route(this.#failedAt), signal);
+      const chunk = await this.cluster.attempt(address, sent, {
+        route: this.#route,
+        waitMs,
+        signal,
+      });
+      checkSignal(signal);
+      const hasAdvanced = chunk.nextOffset > offset;
+      this.#isBehind = hasAdvanced && chunk.nextOffset < chunk.endOffset;
+      if (hasAdvanced) this.buffer.add(chunk);
+      return { nextOffset: hasAdvanced ? chunk.nextOffset : offset, throttleMs: chunk.throttleMs };
+    } catch (error) {
+      this.#isBehind = false;
+      this.#failedAt = performance.now();
+      throw error;
+    } finally {
+      budget.release(reserved);
+    }
+  }
+}

@@ -1,0 +1,28 @@
+// Reports the records that are still buffered when the process ends.
+
+interface RecordBuffer {
+  drain(): Promise<void>;
+  reportUnwritten(): void;
+}
+
+const buffers = new Set<RecordBuffer>();
+
+function report(): void {
+  for (const buffer of buffers) buffer.reportUnwritten();
+}
+
+export function watchAtExit(buffer: RecordBuffer): void {
+  if (!buffers.size) process.on("exit", report);
+  buffers.add(buffer);
+}
+
+export function unwatchAtExit(buffer: RecordBuffer): void {
+  buffers.delete(buffer);
+  if (!buffers.size) process.off("exit", report);
+}
+
+/** Writes the current records and reports later ones, because a fatal signal emits no `exit`. */
+export async function drainBeforeSignal(): Promise<void> {
+  await Promise.all(Array.from(buffers, (it) => it.drain()));
+  report();
+}
