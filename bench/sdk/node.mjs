@@ -1,8 +1,9 @@
-// Writes or reads keyed 1 KiB records with one Node client, and prints the time that it took.
+// Measures the time, CPU or memory that one Node client takes for 1 KiB records.
 // It needs `npm ci && npm run build` in sdk/typescript.
 
 import { randomBytes, randomUUID } from "node:crypto";
 import { createRequire } from "node:module";
+import { setTimeout } from "node:timers/promises";
 import { Client } from "../../sdk/typescript/dist/index.js";
 
 /** @type {typeof import("../../sdk/typescript/node_modules/kafkajs/types/index.js")} */
@@ -11,6 +12,11 @@ const kafkajs = createRequire(new URL("../../sdk/typescript/", import.meta.url))
 // KafkaJS does not batch by itself. These sends fit into a batch of 1 MiB, and overlap.
 const RECORDS_PER_SEND = 900;
 const CONCURRENT_SENDS = 5;
+
+const BUFFER_BYTES = 32 * 1024 * 1024;
+const WARM_UP_MS = 10_000;
+const SLOW_READS = 1_000;
+const SLOW_READ_MS = 10;
 
 const [library, mode, addresses = "", topic = "", countText] = process.argv.slice(2);
 const count = Number(countText);
@@ -57,6 +63,38 @@ const LOADS = {
     await client.close();
   },
 
+  async "ottla idle"() {
+    const client = new Client({ bootstrap: addresses });
+    const consumer = client.consumer(topic, { group: randomUUID(), start: "latest" });
+    while (!consumer.assignment.length) await consumer.poll({ timeoutMs: 100 });
+    await consumer.lag();
+    await consumer.poll({ timeoutMs: WARM_UP_MS });
+    const before = process.cpuUsage();
+    startedAt = performance.now();
+    await consumer.poll({ timeoutMs: count * 1000 });
+    const { user, system } = process.cpuUsage(before);
+    console.log(
+      JSON.stringify({ cpu_share: (user + system) / 1000 / (performance.now() - startedAt) }),
+    );
+    await client.close();
+  },
+
+  /** The topic must already have far more data than the buffer holds. */
+  async "ottla memory"() {
+    const client = new Client({ bootstrap: addresses });
+    await client.endOffsets(topic);
+    const before = process.memoryUsage.rss();
+    const consumer = client.consumer(topic, { bufferBytes: BUFFER_BYTES });
+    let peak = before;
+    for (let n = 0; n < SLOW_READS; n++) {
+      await consumer.poll({ maxRecords: 100, timeoutMs: 0 });
+      await setTimeout(SLOW_READ_MS);
+      peak = Math.max(peak, process.memoryUsage.rss());
+    }
+    console.log(JSON.stringify({ growth_bytes: peak - before, buffer_bytes: BUFFER_BYTES }));
+    await client.close();
+  },
+
   async "kafkajs produce"() {
     const producer = kafka().producer({
       createPartitioner: kafkajs.Partitioners.DefaultPartitioner,
@@ -98,8 +136,10 @@ const LOADS = {
 };
 
 const load = LOADS[`${library} ${mode}`];
-if (!load || !Number.isInteger(count) || count < 1) {
-  console.error("usage: node.mjs ottla|kafkajs produce|consume ADDRESSES TOPIC COUNT");
+if (!load || !topic || (mode !== "memory" && !(Number.isInteger(count) && count > 0))) {
+  console.error(`usage: node.mjs ottla|kafkajs produce|consume ADDRESSES TOPIC COUNT
+       node.mjs ottla idle ADDRESSES TOPIC SECONDS
+       node.mjs ottla memory ADDRESSES TOPIC`);
   process.exit(2);
 }
 await load();
