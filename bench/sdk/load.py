@@ -1,11 +1,12 @@
-"""One run of a Python client: CLIENT MODE ADDRESSES TOPIC COUNT. Prints its duration."""
+"""One run of a Python client: CLIENT MODE ADDRESSES TOPIC COUNT. Prints its duration and CPU time."""
 
 import asyncio
 import json
 import os
 import sys
 import uuid
-from time import perf_counter
+from itertools import islice
+from time import perf_counter, process_time
 
 client, mode, addresses, topic, count = *sys.argv[1:5], int(sys.argv[5])
 VALUE, GROUP = os.urandom(1024), uuid.uuid4().hex
@@ -16,16 +17,21 @@ POLL_RECORDS = 500
 class Clock:
     """Runs from the first record, so that connecting and joining a group do not count."""
 
-    started = 0.0
+    started = cpu_before = 0.0
     left = count
 
     def add(self, values: list[bytes | None]) -> None:
         if values:
             assert values[-1] and len(values[-1]) == len(VALUE)
+            self.cpu_before = self.cpu_before or process_time()
             self.started, self.left = self.started or perf_counter(), self.left - len(values)
 
     def report(self) -> None:
-        print(json.dumps({"seconds": perf_counter() - self.started}))
+        print(
+            json.dumps(
+                {"seconds": perf_counter() - self.started, "cpu": process_time() - self.cpu_before}
+            )
+        )
 
 
 def run_ottla(clock: Clock) -> None:
@@ -40,8 +46,9 @@ def run_ottla(clock: Clock) -> None:
                     producer.send(topic, VALUE, key=key)
         else:
             consumer = connection.consumer(topic, group=GROUP)
-            while clock.left:
-                clock.add([it.value for it in consumer.poll(1, POLL_RECORDS)])
+            clock.add([it.value for it in consumer.poll(max_records=1)])
+            for record in islice(consumer, clock.left):
+                assert record.value
         clock.report()
 
 

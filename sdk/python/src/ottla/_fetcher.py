@@ -21,9 +21,7 @@ from .v1 import log_service_pb2 as wire
 IDLE_WAITS = 120, 240
 BACKLOG_WAIT = 0.5
 
-MAX_FETCH_BYTES = 1024 * 1024
-# Leaves room for the overhead of records, so that a response rarely ends within a batch.
-MAX_CHUNK_BYTES = 2 * MAX_FETCH_BYTES
+MAX_CHUNK_BYTES = 2560 * 1024
 CHUNKS_PER_PARTITION = 2
 DECODED_RECORD_OVERHEAD = 96
 
@@ -105,7 +103,7 @@ class Fetcher:
         route = cluster.leader(topic, number, topic_id)
         address = await route(since)
         share = self._buffer_bytes // (2 * CHUNKS_PER_PARTITION * len(self._partitions)) + 1
-        has_slot = is_behind and share < MAX_FETCH_BYTES and await self._slots.acquire()
+        has_slot = is_behind and share < self._slot_bytes and await self._slots.acquire()
         limit = self._slot_bytes if has_slot else min(share, MAX_CHUNK_BYTES)
         wait = BACKLOG_WAIT if has_slot else random.uniform(*IDLE_WAITS)
         request = wire.FetchRequest(
@@ -113,7 +111,8 @@ class Fetcher:
             topic_id=topic_id,
             partition=number,
             offset=offset,
-            max_bytes=min(limit, MAX_FETCH_BYTES),
+            # Leaves room for the overhead of records, so that fewer responses end within a batch.
+            max_bytes=limit - limit // 5,
             max_decoded_bytes=limit,
             max_wait_ms=round(wait * 1000),
             isolation=self._isolation,

@@ -21,6 +21,9 @@ FORK_ADVICE = (
 exit_hooks: set[Callable[[], None]] = set()
 calls_in_flight: set[object] = set()
 
+# Saves a system call for each record.
+pid = os.getpid()
+
 _is_grpc_broken = False
 _exit_watcher_pid = 0
 
@@ -39,7 +42,7 @@ def prepare() -> None:
     if _is_grpc_broken:
         raise RuntimeError(FORK_ADVICE)
     # A forked child of multiprocessing skips `atexit`, but waits for its threads.
-    multiprocessing, pid = sys.modules.get("multiprocessing"), os.getpid()
+    multiprocessing = sys.modules.get("multiprocessing")
     if multiprocessing and multiprocessing.parent_process() and _exit_watcher_pid != pid:
         _exit_watcher_pid = pid
         threading.Thread(target=_watch_exit, name="ottla-exit", daemon=False).start()
@@ -73,7 +76,8 @@ def _before_fork() -> None:
 
 
 def _after_fork() -> None:
-    global _is_grpc_broken
+    global _is_grpc_broken, pid
+    pid = os.getpid()
     _is_grpc_broken |= _is_fork_unsafe()
 
 

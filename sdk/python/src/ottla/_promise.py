@@ -14,6 +14,8 @@ from typing import Any, Generic, TypeVar
 
 T = TypeVar("T")
 
+Callbacks = tuple[Callable[[], object], ...]
+
 log = logging.getLogger("ottla")
 
 
@@ -35,7 +37,8 @@ class Promise(Generic[T]):
 
     def __init__(self) -> None:
         self.is_done = False
-        self.callbacks: list[Callable[[], object]] = []
+        # A tuple, so that the many promises without callbacks allocate nothing.
+        self.callbacks: Callbacks = ()
 
     def settle(self, outcome: T | BaseException) -> bool:
         """Returns False, and has no effect, if it was settled before."""
@@ -47,13 +50,13 @@ class Promise(Generic[T]):
         return True
 
     def on_done(self, callback: Callable[[], object]) -> None:
-        self.callbacks.append(callback)
+        self._update(lambda old: (*old, callback))
         if self.is_done:
             self._notify()
 
     def _notify(self) -> None:
-        while self.callbacks:
-            callback = self.callbacks.pop(0)
+        callbacks, self.callbacks = self.callbacks, ()
+        for callback in callbacks:
             try:
                 callback()
             except BaseException as error:
@@ -62,8 +65,15 @@ class Promise(Generic[T]):
                 log.exception("a callback failed")
 
     def _forget(self, callback: Callable[[], object]) -> None:
-        with contextlib.suppress(ValueError):
-            self.callbacks.remove(callback)
+        self._update(lambda old: tuple(it for it in old if it != callback))
+
+    def _update(self, change: Callable[[Callbacks], Callbacks]) -> None:
+        """Compares and swaps."""
+        while True:
+            new = change(old := self.callbacks)
+            if self.callbacks is old:
+                self.callbacks = new
+                return
 
     def wait(self, timeout: float | None = None) -> bool:
         """Returns whether it is done."""

@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import contextvars
-import os
 from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
@@ -24,6 +23,8 @@ class Runtime:
     """Starts on first use, so a client that was only constructed survives `fork`."""
 
     def __init__(self) -> None:
+        # A token function may need the event loop that last used the client.
+        self.tracks_loop = False
         self.application_loop: asyncio.AbstractEventLoop | None = None
         # Work that continues after its caller was cancelled.
         self.cleanups: set[Promise[None]] = set()
@@ -36,7 +37,7 @@ class Runtime:
 
     @property
     def is_running(self) -> bool:
-        return self._pid == os.getpid() and not self._is_closed
+        return self._pid == _host.pid and not self._is_closed
 
     def ensure_running(self) -> None:
         """Precedes each use by the application."""
@@ -44,18 +45,18 @@ class Runtime:
             raise ClosedError("the client is closed")
         if not self._loop:
             self._start()
-        if self._pid != os.getpid():
+        if self._pid != _host.pid:
             raise RuntimeError("this client was used before fork(): create one in each process")
-        if (loop := asyncio._get_running_loop()) and loop is not self._loop:
+        if self.tracks_loop and (loop := asyncio._get_running_loop()) and loop is not self._loop:
             self.application_loop = loop
 
     def _start(self) -> None:
         _host.prepare()
-        pid, loop = os.getpid(), _Loop()
+        loop = _Loop()
         thread = IoThread(target=self._run, args=[loop], name="ottla", daemon=True)
         if self._loop:
             return loop.close()
-        self._pid, self._loop = pid, loop
+        self._pid, self._loop = _host.pid, loop
         thread.start()
 
     def _run(self, loop: asyncio.AbstractEventLoop) -> None:
@@ -129,7 +130,7 @@ class Runtime:
 
     def soon(self, callback: Callable[..., object], *arguments: object) -> None:
         """Callable from any thread. Does nothing unless the runtime is running."""
-        if self._loop and self._pid == os.getpid():
+        if self._loop and self._pid == _host.pid:
             with contextlib.suppress(RuntimeError):
                 # Long-lived tasks must not keep the context of the request that started them.
                 self._loop.call_soon_threadsafe(callback, *arguments, context=contextvars.Context())

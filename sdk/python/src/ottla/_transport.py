@@ -126,6 +126,7 @@ class Transport:
         files = credentials.ca, credentials.key, credentials.certificate
         self._pem = [Path(it).read_bytes() if it else None for it in files]
         self._channels: dict[tuple[str, bool], grpc.Channel] = {}
+        runtime.tracks_loop = bool(credentials.token)
         self._token = ""
         self._token_request: asyncio.Future[str] | None = None
         self._has_connected = False
