@@ -151,6 +151,10 @@ test("warnings name a missing topic and a TLS error", async (t) => {
   await logged(/group g waits for topic `typo`/);
   await logged(/worker of q waits for topic `typo`/);
   await logged(/no heartbeat in group h.*certificate/);
+  await connect({ credentials: { tls: false }, timeoutMs: 1_000 })
+    .consumer("t", { group: "i" })
+    .open();
+  await logged(/no heartbeat in group i.*may need TLS/);
 });
 
 for (const secure of [false, true]) {
@@ -172,6 +176,10 @@ for (const secure of [false, true]) {
     process.env.no_proxy = "localhost, 127.0.0.0/8";
     await connect({ useProxy: true }).listTopics();
     assert.deepEqual(targets, [cluster.bootstrap]);
+    if (!secure) return;
+    // The proxy leads every name to the node, whose certificate must still match.
+    const misnamed = connect({ bootstrap: "other.invalid:1", useProxy: true, timeoutMs: 3_000 });
+    await assert.rejects(misnamed.listTopics(), /does not match/);
   });
 }
 

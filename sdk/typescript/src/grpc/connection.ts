@@ -38,6 +38,8 @@ export class Connection {
   #socket?: net.Socket;
   #session?: http2.ClientHttp2Session;
   #failure?: string;
+  /** The likely cause of a failure at this stage. */
+  #hint = "";
   #reconnectAt = Infinity;
   #silentTicks = 0;
   #bytesRead = 0;
@@ -85,6 +87,8 @@ export class Connection {
       settings: { enablePush: false, initialWindowSize: WINDOW_BYTES, maxFrameSize: FRAME_BYTES },
     });
     this.#session = session.on("error", (error) => this.#fail(error));
+    if (!secureContext) this.#hint = "; the port may need TLS, or may not serve gRPC";
+    session.once("remoteSettings", () => (this.#hint = ""));
     await once(session, "connect", { signal });
     session.setLocalWindowSize(WINDOW_BYTES);
     session.unref();
@@ -93,7 +97,7 @@ export class Connection {
   #watch(socket: net.Socket): void {
     this.#socket = socket;
     socket.on("error", (error) => this.#fail(error));
-    socket.on("close", () => this.close("the node closed it"));
+    socket.on("close", () => this.#fail(new Error("the node closed it")));
   }
 
   #tick(): void {
@@ -127,8 +131,8 @@ export class Connection {
   #fail(error: NodeJS.ErrnoException): void {
     // The error for a host with several addresses has no message.
     const reason = error.message.trim() || String(error.code);
-    const isNotHttp2 = error.code === "ERR_HTTP2_ERROR" && !(this.#socket instanceof tls.TLSSocket);
-    this.close(isNotHttp2 ? `${reason}; the port may need TLS, or may not serve gRPC` : reason);
+    const isPlaintext = error.code === "ERR_SSL_WRONG_VERSION_NUMBER";
+    this.close(isPlaintext ? "the port does not use TLS" : reason + this.#hint);
   }
 
   close(reason: string): void {
