@@ -278,3 +278,32 @@ async fn a_coordinator_without_a_replica_reads_large_and_compressed_jobs() -> an
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn a_handler_that_exceeds_its_time_limit_leaves_a_dead_letter() -> anyhow::Result<()> {
+    let cluster = Cluster::start(3).await?;
+    for topic in ["jobs", "jobs-dead"] {
+        cluster.create_topic(topic, 1, &[]).await?;
+    }
+    let client = client(&cluster).await?;
+    let options = v1::ShareGroupOptions { max_deliveries: Some(1), ..Default::default() };
+    client.admin().alter_share_group("jobs", options, false).await?;
+    send(&client, "jobs", 0..1).await?;
+    let reader = |seconds| {
+        let builder = ottla_client::Consumer::builder(&client).group("readers");
+        builder.subscribe(["jobs-dead"]).session_timeout(Duration::from_secs(seconds)).build()
+    };
+    let error = reader(1).await?.next_record().await.err().context("too short a session")?;
+    assert!(format!("{error:?}").contains("session timeout must be"), "{error:?}");
+
+    let (worker, reader) =
+        (client.work_queue("jobs").time_limit(Duration::ZERO), reader(60).await?);
+    let letter = tokio::select! {
+        ended = worker.run(|_| std::future::pending::<Result<(), String>>()) => anyhow::bail!("{ended:?}"),
+        letter = reader.next_record() => letter?.context("a dead letter")?,
+    };
+    assert!(format!("{:?}", letter.record.headers).contains("time limit"));
+    send(&client, "jobs-dead", 0..2).await?;
+    assert_eq!(reader.lag(&letter.partition).await?, Some(2));
+    Ok(())
+}
