@@ -2,7 +2,8 @@
 """Compares the Python and TypeScript clients with Kafka clients, on the same three nodes.
 
 Each writes keyed 1 KiB records to six partitions with acks=all, and reads them in a group. Also
-measures how long a test cluster takes to start. Uses the binary that OTTLA names, or builds one.
+measures a consumer's idle CPU and its memory, and how long a test cluster takes to start.
+Uses the binary that OTTLA names, or builds one.
 """
 
 import argparse
@@ -21,12 +22,16 @@ from harness.tools import BUILD_TIMEOUT, ROOT, binary
 from servers import cpu_seconds
 
 RECORDS, ROUNDS = 200_000, 3
+IDLE_SECONDS = 120
+
+PYTHON: list[object] = [ROOT / "chaos-tests/system/python", ROOT / "bench/sdk/load.py"]
+ENV = {name: it for name, it in os.environ.items() if not name.startswith("OTTLA_")}
+ENV["PYTHONPATH"] = str(ROOT / "sdk/python/src")
 
 
 def compare(command: list[object], peers: list[str]) -> None:
     runs: dict[tuple[str, str], list[tuple[float, float]]] = defaultdict(list)
-    env = {name: it for name, it in os.environ.items() if not name.startswith("OTTLA_")}
-    env["PYTHONPATH"] = str(ROOT / "sdk/python/src")
+    client_cpu: dict[tuple[str, str], list[float]] = defaultdict(list)
     with (
         tempfile.TemporaryDirectory(prefix="ottla-clients-") as folder,
         DevCluster(Path(folder), binary=binary(release=True)) as cluster,
@@ -45,16 +50,21 @@ def compare(command: list[object], peers: list[str]) -> None:
                     addresses,
                     topic,
                     RECORDS,
-                    env=env,
+                    env=ENV,
                     timeout=BUILD_TIMEOUT,
                 )
                 cpu = (cpu_seconds(cluster.pids) - before) * 1e6 / RECORDS
-                runs[mode, client].append((RECORDS / json.loads(report.stdout)["seconds"], cpu))
+                result = json.loads(report.stdout)
+                runs[mode, client].append((RECORDS / result["seconds"], cpu))
+                if "cpu" in result:
+                    client_cpu[mode, client].append(result["cpu"] * 1e6 / RECORDS)
             cluster.cli("topic", "delete", topic, "--now")
     for (mode, client), results in sorted(runs.items()):
         rate, cpu = map(median, zip(*results, strict=True))
         own_rate, own_cpu = map(median, zip(*runs[mode, "ottla"], strict=True))
         line = f"{mode} {client:<16}{rate:>9,.0f} records/s{cpu:>6.1f} µs of node CPU each"
+        if own := client_cpu[mode, client]:
+            line += f", {median(own):.1f} µs in the client"
         print(
             line
             + f"; ottla: {own_rate / rate:.2f}x the rate, {own_cpu / cpu:.2f}x the CPU"
@@ -62,17 +72,43 @@ def compare(command: list[object], peers: list[str]) -> None:
         )
 
 
+def node() -> list[object]:
+    for step in ["ci"], ["run", "build"]:
+        run("npm", *step, cwd=ROOT / "sdk/typescript", timeout=BUILD_TIMEOUT)
+    return ["node", ROOT / "bench/sdk/node.mjs"]
+
+
 def python() -> None:
-    compare(
-        [ROOT / "chaos-tests/system/python", ROOT / "bench/sdk/load.py"],
-        ["confluent-kafka", "aiokafka"],
-    )
+    compare(PYTHON, ["confluent-kafka", "aiokafka"])
 
 
 def typescript() -> None:
-    for step in ["ci"], ["run", "build"]:
-        run("npm", *step, cwd=ROOT / "sdk/typescript", timeout=BUILD_TIMEOUT)
-    compare(["node", ROOT / "bench/sdk/node.mjs"], ["kafkajs"])
+    compare(node(), ["kafkajs"])
+
+
+def resources() -> None:
+    def measure(command: list[object], mode: str, field: str) -> float:
+        arguments = "ottla", mode, cluster.bootstrap, mode, IDLE_SECONDS
+        return float(
+            json.loads(run(*command, *arguments, env=ENV, timeout=BUILD_TIMEOUT).stdout)[field]
+        )
+
+    with (
+        tempfile.TemporaryDirectory(prefix="ottla-clients-") as folder,
+        DevCluster(Path(folder), "--nodes=1", binary=binary(release=True)) as cluster,
+    ):
+        cluster.cli("topic", "create", "idle", "--partitions=1000")
+        cluster.cli(
+            "topic", "create", "memory", "--partitions=12", "--config=compression.type=zstd"
+        )
+        cluster.cli("produce", "memory", stdin=f"{json.dumps(['pizza'] * 114)}\n" * RECORDS)
+        for name, command in ("Python", PYTHON), ("TypeScript", node()):
+            growth = measure(command, "memory", "growth_bytes") / 2**20
+            print(
+                f"{name} grows by {growth:.0f} MiB on compressed batches, with a buffer of 32 MiB"
+            )
+            share = measure(command, "idle", "cpu_share")
+            print(f"{name} uses {share:.1%} of a CPU on 1,000 idle partitions", flush=True)
 
 
 def fixture() -> None:
@@ -89,7 +125,7 @@ def fixture() -> None:
 
 
 def main() -> None:
-    parts = {part.__name__: part for part in (python, typescript, fixture)}
+    parts = {part.__name__: part for part in (python, typescript, resources, fixture)}
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )

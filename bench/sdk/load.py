@@ -1,17 +1,21 @@
-"""One run of a Python client: CLIENT MODE ADDRESSES TOPIC COUNT. Prints its duration and CPU time."""
+"""One run of a Python client: CLIENT MODE ADDRESSES TOPIC COUNT. Prints what it measured."""
 
 import asyncio
 import json
 import os
+import resource
 import sys
 import uuid
 from itertools import islice
-from time import perf_counter, process_time
+from time import perf_counter, process_time, sleep
 
 client, mode, addresses, topic, count = *sys.argv[1:5], int(sys.argv[5])
 VALUE, GROUP = os.urandom(1024), uuid.uuid4().hex
 KEYS = [b"key-%d" % number for number in range(count)]
 POLL_RECORDS = 500
+
+# Seconds after which long polls start to expire.
+IDLE_WARM_UP = 120
 
 
 class Clock:
@@ -50,6 +54,30 @@ def run_ottla(clock: Clock) -> None:
             for record in islice(consumer, clock.left):
                 assert record.value
         clock.report()
+
+
+def measure_resources() -> None:
+    """For the mode `idle`, COUNT is in seconds."""
+    import ottla
+
+    def peak_bytes() -> int:
+        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024
+
+    with ottla.Client(addresses) as connection:
+        connection.describe_topic(topic)
+        consumer = connection.consumer(topic, group=GROUP)
+        if mode == "idle":
+            consumer.poll(IDLE_WARM_UP)
+            before = process_time()
+            assert consumer.assignment and not consumer.poll(count)
+            print(json.dumps({"cpu_share": (process_time() - before) / count}))
+        else:
+            before = peak_bytes()
+            for _ in range(1_000):
+                consumer.poll(max_records=100)
+                # A slow application lets the buffer fill.
+                sleep(0.01)
+            print(json.dumps({"growth_bytes": peak_bytes() - before}))
 
 
 def run_confluent(clock: Clock) -> None:
@@ -107,7 +135,9 @@ async def run_aiokafka(clock: Clock) -> None:
         clock.report()
 
 
-if client == "aiokafka":
+if mode in ("idle", "memory"):
+    measure_resources()
+elif client == "aiokafka":
     asyncio.run(run_aiokafka(Clock()))
 else:
     {"ottla": run_ottla, "confluent-kafka": run_confluent}[client](Clock())

@@ -1,6 +1,7 @@
 """The requests of a group member: heartbeats and offsets."""
 
 import asyncio
+import math
 import uuid
 from collections.abc import Callable, Iterable
 from typing import NamedTuple
@@ -48,6 +49,7 @@ class Group:
         self._cluster, self._on_change = cluster, on_change
         self._route = cluster.coordinator(join.group)
         self._wake = asyncio.Event()
+        self._lease_ms = math.inf
 
     def changed(self) -> None:
         """Must follow each event of `state`."""
@@ -85,9 +87,9 @@ class Group:
         join, state, cluster = self.join, self.state, self._cluster
         is_default, warn_at = not join.session_timeout_ms, monotonic() + cluster.timeout
         while True:
-            before, lease = now_ms(), state.lease
+            before = now_ms()
             await asyncio.sleep(1)
-            if (blocked := now_ms() - before) > 2_000 and before < lease < now_ms():
+            if (blocked := now_ms() - before) > self._lease_ms:
                 log.warning(
                     "the process was blocked for %.0f s, so its session in group %s may have expired: "
                     "avoid calls that hold the GIL, or raise session_timeout",
@@ -95,11 +97,13 @@ class Group:
                     join.group,
                 )
                 # Otherwise the member would get the same record again, indefinitely.
-                if is_default:
+                if is_default and blocked < join.rebalance_timeout_ms:
                     needed = min(
                         round(2 * blocked), join.rebalance_timeout_ms, SESSION_TIMEOUTS[-1]
                     )
-                    join.session_timeout_ms = max(needed, join.session_timeout_ms, 10_000)
+                    join.session_timeout_ms = max(
+                        needed, join.session_timeout_ms, SESSION_TIMEOUTS[0]
+                    )
             elif now_ms() > state.lease and state.phase not in ("idle", "ended"):
                 if monotonic() < warn_at:
                     continue
@@ -133,6 +137,7 @@ class Group:
             for it in response.assignment.topics
             for number in it.partitions
         }
+        self._lease_ms = response.session_timeout_ms
         self.state.on_response(
             now_ms(),
             response.member_epoch,
