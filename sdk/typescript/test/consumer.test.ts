@@ -219,3 +219,13 @@ test("a long poll continues after a restart of the node", async (t) => {
   await write("b");
   assert.deepEqual(await texts(consumer, 1), ["b"]);
 });
+
+test("a long poll leaves a frozen leader whose connection stays open", async (t) => {
+  const { cluster, connect, write } = await setup(t, { nodes: 3 });
+  await write("a");
+  const consumer = connect({ silenceTimeoutMs: 3_600_000 }).consumer("t");
+  await consumer.poll();
+  await cluster.freeze(await cluster.leader("t"));
+  await write("b");
+  assert.equal((await consumer.poll({ timeoutMs: 60_000 }))[0]?.text(), "b");
+});

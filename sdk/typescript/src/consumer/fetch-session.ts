@@ -6,8 +6,11 @@ import type { FetchBuffer } from "./buffer.js";
 import { Chunk } from "./chunk.js";
 import type { Cursor } from "./cursor.js";
 
-// Each poll waits up to twice as long, at random, so that the polls do not end together.
-const MIN_WAIT_MS = 60_000;
+// An idle partition's poll ends once per period, in a random slot. A wakeup for each poll would
+// cost more CPU, and one for all would be a burst. Nodes wait at most five minutes.
+const SLOT_MS = 10_000;
+const SLOTS = 24;
+const PERIOD_MS = SLOTS * SLOT_MS;
 const MAX_FETCH_BYTES = 1024 * 1024;
 
 /**
@@ -16,6 +19,7 @@ const MAX_FETCH_BYTES = 1024 * 1024;
  */
 export class FetchSession {
   readonly #route: Route;
+  readonly #phaseMs = SLOT_MS * Math.floor(Math.random() * SLOTS);
   #isBehind = false;
   #failedAt = 0;
 
@@ -27,6 +31,10 @@ export class FetchSession {
   ) {
     const { topic, partition, topicId } = cursor.partition;
     this.#route = cluster.leader(topic, partition, topicId);
+  }
+
+  #longPollMs(): number {
+    return SLOT_MS + PERIOD_MS - (Math.round(performance.now() + this.#phaseMs) % PERIOD_MS);
   }
 
   /** Adds a response to the buffer. It does not retry, because a failed node must not hold memory. */
@@ -42,7 +50,7 @@ export class FetchSession {
       Math.ceil(budget.limit / (this.#isBehind ? 1 : partitions)),
     );
     const reserved = this.#isBehind ? maxBytes : 0;
-    const waitMs = this.#isBehind ? 0 : Math.round(MIN_WAIT_MS * (1 + Math.random()));
+    const waitMs = this.#isBehind ? 0 : this.#longPollMs();
     const sent = {
       ...request(LogService.method.fetch, {
         ...cursor.partition,
