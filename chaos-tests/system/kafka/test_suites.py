@@ -38,7 +38,7 @@ KAFKA_PYTHON = "3.0.13"
 RDKAFKA, RDKAFKA_SYS = "0.39.0", "4.11.1"
 
 # The broker version that kafka-python infers from ApiVersions. It selects its tests by version.
-KAFKA_VERSION = "4.2"
+KAFKA_VERSION = "4.3"
 
 # Concurrent librdkafka test processes. They mostly wait.
 AT_ONCE = 4

@@ -41,6 +41,7 @@ impl Handler {
                 // Deleted or hidden since it was listed.
                 Ok(None) | Err(_) if all => continue,
                 Ok(found) => found,
+                Err(error) if code(&error) == unknown(&name) => None,
                 Err(error) => {
                     response.topics.push(failed(name, code(&error)));
                     continue;
