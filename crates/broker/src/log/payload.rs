@@ -234,11 +234,16 @@ mod tests {
         assert!(batch.len() < 100_000 && is_compressed(&batch));
         let (mut next, mut counts) = (0, Vec::new());
         while next < 30 {
-            let (found, after) = super::records(&batch, &[], next, u64::MAX).expect("decodes");
+            let (found, after) =
+                super::records(&batch, &[], next, DecodeLimits::NONE).expect("decodes");
             assert_eq!((found[0].offset, next + found.len() as u64), (next, after));
             counts.push(found.len());
             next = after;
         }
         assert_eq!(counts, [8, 8, 8, 6]);
+        for (bytes, count) in [(1, 1), (2_000_191, 1), (2_000_192, 2)] {
+            let limits = DecodeLimits { bytes, ..DecodeLimits::NONE };
+            assert_eq!(super::records(&batch, &[], 0, limits).expect("decodes").1, count);
+        }
     }
 }
