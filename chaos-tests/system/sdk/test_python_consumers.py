@@ -182,3 +182,44 @@ def test_a_consumer_that_holds_the_gil_advances(client, letters, caplog, session
         # The fault under test: no other thread runs for longer than the default session.
         ctypes.PyDLL(None).sleep(13)
     assert bool(lost) == ("was blocked" in caplog.text) == (session_timeout is None)
+
+
+@pytest.mark.quick
+def test_a_failed_callback_runs_again_and_an_abort_returns_to_its_seek(client, letters):
+    errors = [ZeroDivisionError]
+
+    def assigned(_):
+        if errors:
+            raise errors.pop()
+        consumer.seek(letters, 0, 2)
+
+    options = {"start": "latest", "auto_commit": False, "on_assigned": assigned}
+    consumer, producer = (
+        client.consumer(letters, group=letters, **options),
+        client.producer(transactional_id=letters),
+    )
+    with pytest.raises(ZeroDivisionError):
+        consumer.poll()
+    with pytest.raises(RuntimeError, match="during a transaction"), producer.transaction(consumer):
+        assert texts(consumer, 2) == ["c", "d"]
+        consumer.commit()
+    assert texts(consumer, 1) == ["c"]
+
+
+@pytest.mark.quick
+def test_neither_a_pause_nor_a_timeout_skips_new_records(node, client, letters):
+    async def main():
+        async with ottla.AsyncClient(node.bootstrap) as own:
+            consumer = own.consumer(
+                letters, group=letters, start="latest", on_assigned=lambda _: consumer.pause()
+            )
+            while not (consumer._core._starts and not consumer._core.listener.events):
+                assert await consumer.poll(0.01) == []
+            client.send(letters, "new")
+            records = aiter(consumer)
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(anext(records), 0.01)
+            await consumer.resume()
+            assert (await anext(records)).text() == "new"
+
+    asyncio.run(main())

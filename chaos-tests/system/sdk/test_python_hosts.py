@@ -114,7 +114,8 @@ def test_processes_survive_hung_and_crashing_handlers(script, client, topic):
     script("""
         def handle(job):
             match job.text():
-                case "hang": threading.Event().wait()
+                # If the grandchild survived, it would keep the script's output open.
+                case "hang": os.system("timeout --foreground 300 tail -f /dev/null")
                 case "crash": os._exit(3)
                 case "fail": raise KeyError(threading.Lock())
             for process in os.getpid(), os.getppid():

@@ -155,3 +155,11 @@ def test_a_hung_handler_loses_its_job_at_the_time_limit(node, client, topic, sta
     asyncio.run(main())
     assert [it.is_lost for it in jobs] == [True, True]
     assert client.worker(topic).take().deliveries == 3
+
+
+@pytest.mark.quick
+def test_a_generator_does_not_accept_its_job(client, topic):
+    client.send(topic, "job")
+    worker = client.worker(topic)
+    worker.run(lambda _: (it for it in [worker.stop()]))
+    assert client.worker(topic).take().deliveries == 2

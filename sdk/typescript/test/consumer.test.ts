@@ -229,3 +229,21 @@ test("a long poll leaves a frozen leader whose connection stays open", async (t)
   await write("b");
   assert.equal((await consumer.poll({ timeoutMs: 60_000 }))[0]?.text(), "b");
 });
+
+test("a failed onAssigned runs again, and an abort returns to its seek", async (t) => {
+  const { client, write } = await setup(t);
+  await write("a", "b");
+  let calls = 0;
+  const onAssigned = (): Promise<void> => {
+    if (!calls++) throw new SyntaxError();
+    return consumer.seek({ topic: "t", partition: 0, offset: 1n });
+  };
+  const options = { group: "g", start: "latest", autoCommit: false, onAssigned } as const;
+  const consumer = client.consumer("t", options);
+  await assert.rejects(consumer.poll(), SyntaxError);
+  assert.deepEqual(await texts(consumer, 1), ["b"]);
+  const producer = client.producer({ transactionalId: "copy" });
+  const aborted = producer.transaction(() => Promise.reject(new SyntaxError()), { consumer });
+  await assert.rejects(aborted, SyntaxError);
+  assert.deepEqual(await texts(consumer, 1), ["b"]);
+});

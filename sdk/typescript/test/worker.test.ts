@@ -200,3 +200,14 @@ test("a thread is replaced after the time limit or its exit", async (t) => {
   worker.stop();
   await running;
 });
+
+test("a generator does not accept its job", async (t) => {
+  const { client, write } = await setup(t);
+  await write("a");
+  const worker = client.worker("t");
+  await worker.run(() => {
+    worker.stop();
+    return (function* () {})();
+  });
+  assert.equal((await client.worker("t").take())?.deliveries, 2);
+});

@@ -4,7 +4,7 @@ import asyncio
 import functools
 import inspect
 import math
-from collections.abc import AsyncIterator, Callable, Coroutine
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
 from typing import Any, Concatenate, Self, Unpack, overload
 
@@ -26,7 +26,7 @@ from ._base import (
 from ._clock import monotonic
 from ._consumer import ConsumerCore
 from ._delivery import Delivery, PendingRecord, SendOptions
-from ._handlers import ProcessRunner
+from ._handlers import ProcessRunner, reject_generator
 from ._job import BaseJob
 from ._keys import KeysCore
 from ._producer import ProducerCore
@@ -40,6 +40,23 @@ from .v1.share_service_pb2 import VERDICT_ACCEPT, VERDICT_REJECT, VERDICT_RELEAS
 
 # Seconds after which a loop over buffered records lets other tasks run.
 MAX_BUSY_TIME = 0.005
+
+
+class _ResumableIterator(AsyncIterator[T]):
+    """Unlike a generator, it continues after a timeout has cancelled a wait."""
+
+    def __init__(self, start: Callable[[], AsyncGenerator[T, None]]) -> None:
+        self._start, self._items = start, start()
+
+    async def __anext__(self) -> T:
+        try:
+            return await anext(self._items)
+        except asyncio.CancelledError:
+            self._items = self._start()
+            raise
+
+    async def aclose(self) -> None:
+        await self._items.aclose()
 
 
 class _Resource:
@@ -87,7 +104,7 @@ def _method(
 
 
 class AsyncConsumer(BaseConsumer, _Resource):
-    """An iterator of records, for one task at a time. Closing it leaves the group."""
+    """An iterable of records, for one task at a time. Closing it leaves the group."""
 
     _core: ConsumerCore
     seek = _method(ConsumerCore.seek)
@@ -99,7 +116,10 @@ class AsyncConsumer(BaseConsumer, _Resource):
     subscribe = _method(ConsumerCore.subscribe)
 
     async def poll(self, timeout: float | None = None, max_records: int = 500) -> list[Record]:
-        """Waits for records. Returns none after the timeout, or once the consumer is stopped."""
+        """Waits for records. Returns none after the timeout, or once the consumer is stopped.
+
+        Outside a `with` block, the first call may also take the client's `timeout` to find partitions.
+        """
         require_positive(max_records=max_records)
         deadline = math.inf if timeout is None else monotonic() + timeout
         while await self._wait_for_records(deadline):
@@ -107,7 +127,10 @@ class AsyncConsumer(BaseConsumer, _Resource):
                 return records
         return []
 
-    async def __aiter__(self) -> AsyncIterator[Record]:
+    def __aiter__(self) -> AsyncIterator[Record]:
+        return _ResumableIterator(self._records)
+
+    async def _records(self) -> AsyncGenerator[Record, None]:
         while await self._wait_for_records(math.inf):
             yield_at = self._core.buffer.polled_at + MAX_BUSY_TIME
             for record in self._core.buffer.iterate(RECORDS_PER_STEP, yield_at):
@@ -185,7 +208,7 @@ class AsyncProducer(BaseProducer, _Resource):
         """
         source = consumer._core if consumer else None
         self._transactions.check(source)
-        with self._only_transaction():
+        with self._only_transaction(source):
             try:
                 await self._call(self._transactions.begin())
                 yield
@@ -216,7 +239,7 @@ class AsyncJob(BaseJob):
 
 
 class AsyncWorker(BaseWorker, _Resource):
-    """An iterator of jobs. Closing it releases those that are not settled."""
+    """An iterable of jobs. Closing it releases those that are not settled."""
 
     _core: WorkerCore
 
@@ -233,7 +256,10 @@ class AsyncWorker(BaseWorker, _Resource):
             raise
         return AsyncJob(self._core, lease) if lease else None
 
-    async def __aiter__(self) -> AsyncIterator[AsyncJob]:
+    def __aiter__(self) -> AsyncIterator[AsyncJob]:
+        return _ResumableIterator(self._jobs)
+
+    async def _jobs(self) -> AsyncGenerator[AsyncJob, None]:
         while job := await self.take():
             yield job
 
@@ -248,8 +274,8 @@ class AsyncWorker(BaseWorker, _Resource):
     ) -> None:
         """Processes jobs in tasks until `stop`, SIGTERM or SIGINT, finishes those, and closes.
 
-        A job is accepted if the handler returns, and retried if it raises anything but `Reject` or
-        `Postpone`.
+        A job is accepted if the handler returns, and retried if it raises an `Exception` other than
+        `Reject` or `Postpone`.
 
         Args:
             time_limit: Seconds after which a job fails. Its process is killed, or its task cancelled.
@@ -280,6 +306,7 @@ class AsyncWorker(BaseWorker, _Resource):
                         with job.span():
                             if inspect.isawaitable(result := handler(job)):
                                 await result
+                            reject_generator(result)
                 except asyncio.CancelledError:
                     if (task := asyncio.current_task()) and task.cancelling():
                         raise

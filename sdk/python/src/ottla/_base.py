@@ -176,12 +176,16 @@ class BaseProducer:
         return self._core.max_wait if timeout is None else timeout
 
     @contextmanager
-    def _only_transaction(self) -> Iterator[None]:
+    def _only_transaction(self, consumer: ConsumerCore | None) -> Iterator[None]:
         if not self._transaction_lock.acquire(blocking=False):
             raise RuntimeError("this producer already has an open transaction")
         try:
+            if consumer:
+                consumer.is_in_transaction = True
             yield
         finally:
+            if consumer:
+                consumer.is_in_transaction = False
             self._transaction_lock.release()
 
 

@@ -37,8 +37,6 @@ class Cursor:
     """An assigned partition."""
 
     partition: Partition
-    # Where reading began, for a rewind before the first commit.
-    start: int = -1
     committed: int = -1
     progress: Progress = field(default_factory=Progress)
     chunks: set["Chunk"] = field(default_factory=set)

@@ -102,7 +102,9 @@ class ConsumerCore:
         self._tasks: list[asyncio.Task[None]] = []
         self._errors: dict[Cursor, OttlaError] = {}
         self._fatal: OttlaError | None = None
-        self._has_lost_records = self.is_stopped = self.is_closed = False
+        # Where each partition starts until its first commit, also after an abort or a rejoin.
+        self._starts: dict[Partition, int] = {}
+        self._has_lost_records = self.is_in_transaction = self.is_stopped = self.is_closed = False
 
     # The following run in the application's thread.
 
@@ -138,6 +140,7 @@ class ConsumerCore:
         if self.is_closed or not self.cluster.runtime.is_running:
             self.listener.events.clear()
         else:
+            self.listener.is_closing = True
             self.listener.add("revoked", self._cursors.copy().values())
 
     # The following run in the I/O thread.
@@ -176,7 +179,9 @@ class ConsumerCore:
         # Now, so that the caller misses nothing that it writes next.
         if self._start == wire.OFFSET_POSITION_LATEST:
             for cursor in new:
-                cursor.start = await self._fetcher.list_offset(cursor.partition, position)
+                self._starts[cursor.partition] = await self._fetcher.list_offset(
+                    cursor.partition, position
+                )
         self._assign([it for it in new if it.partition not in self._cursors])
 
     async def _rediscover(self) -> None:
@@ -259,13 +264,17 @@ class ConsumerCore:
         self._errors.pop(cursor, None)
         if offset is not None:
             cursor.progress = Progress(offset, offset)
-        if self._owns(cursor) and not (cursor.is_revoked or cursor.is_paused or self.is_closed):
+            if offset >= 0:
+                self._starts[cursor.partition] = offset
+        if self._owns(cursor) and not (cursor.is_revoked or self.is_closed):
             cursor.task = self._spawn(self._read(cursor))
 
     async def _read(self, cursor: Cursor) -> None:
         while True:
             try:
                 await self._position(cursor)
+                if cursor.is_paused:
+                    return
                 await self._fetcher.run(cursor)
             except OttlaError as error:
                 self._fetcher.warn(cursor.partition, error)
@@ -297,9 +306,10 @@ class ConsumerCore:
             if found.offsets:
                 return cursor.committed
             position = position if found.appeared else self._start
-        if cursor.start < 0:
-            cursor.start = await self._fetcher.list_offset(cursor.partition, position)
-        return cursor.start
+        if cursor.partition not in self._starts:
+            start = await self._fetcher.list_offset(cursor.partition, position)
+            self._starts.setdefault(cursor.partition, start)
+        return self._starts[cursor.partition]
 
     async def _select(self, partitions: tuple[tuple[str, int], ...]) -> list[Cursor]:
         """Returns the cursors of some assigned partitions, or of all if none is named."""
@@ -325,7 +335,7 @@ class ConsumerCore:
             self._restart(cursor, offset)
 
     async def pause(self, *partitions: tuple[str, int]) -> None:
-        """Returns no records of these partitions, or of all that are assigned now. Keep polling."""
+        """Holds back these partitions, or all assigned ones, until `resume` or their revocation."""
         for cursor in await self._select(partitions):
             cursor.is_paused = True
             self._restart(cursor)
@@ -371,6 +381,10 @@ class ConsumerCore:
 
     async def commit(self, offsets: Offsets | None = None) -> None:
         """Commits all records that were returned so far, or the offsets of the next records to read."""
+        if self.is_in_transaction:
+            raise RuntimeError(
+                "cannot commit during a transaction, which commits the offsets itself"
+            )
         if offsets is None:
             await self.commit_delivered()
             return
@@ -418,6 +432,8 @@ class ConsumerCore:
         await group.commit(offsets, lambda: all(map(self._owns, due)), transaction)
         for cursor, offset in due.items():
             cursor.committed = offset
+            if not transaction:
+                self._starts.pop(cursor.partition, None)
 
     async def _auto_commit(self) -> None:
         if self.group and self.auto_commit:

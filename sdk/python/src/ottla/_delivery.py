@@ -111,7 +111,7 @@ class PendingRecord(Promise[int]):
 def _job_headers(delay: float | None, priority: int | None, job_id: Data) -> dict[str, Data]:
     headers: dict[str, Data] = {}
     if delay is not None:
-        headers["ottla-deliver-at"] = str(round((time.time() + max(delay, 0)) * 1000))
+        headers["ottla-deliver-at"] = str(round((time.time() + max(float(delay), 0)) * 1000))
     if priority is not None:
         if not 0 <= index(priority) <= 9:
             raise ValueError(f"priority must be 0 to 9, not {priority}")

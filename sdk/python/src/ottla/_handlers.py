@@ -1,9 +1,11 @@
 """Runs a job's handler in a thread or process, within a time limit."""
 
+import contextlib
 import inspect
 import multiprocessing
 import os
 import queue
+import signal
 import threading
 import traceback
 from collections.abc import Callable
@@ -24,11 +26,16 @@ PROCESS_START_TIMEOUT = 120
 PROCESS_EXIT_TIMEOUT = 30
 
 
+def reject_generator(result: object) -> None:
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise TypeError("a handler must not be a generator, whose body would not run")
+
+
 def call_handler(handler: Handler, job: BaseJob) -> Exception | None:
     """Returns the handler's error. What it raises ends the worker."""
     try:
         with job.span():
-            result = handler(job)
+            reject_generator(result := handler(job))
     except Exception as error:  # noqa: BLE001
         return error
     if inspect.isawaitable(result):
@@ -134,7 +141,7 @@ class ProcessRunner:
         except (EOFError, OSError):
             self.close()
             return HandlerError(f"the handler's process exited with code {process.exitcode}")
-        process.kill()
+        _kill(process)
         self.close()
         return job._time_out(self._time_limit)
 
@@ -143,24 +150,33 @@ class ProcessRunner:
             process, pipe = self._child
             pipe.close()
             process.join(PROCESS_EXIT_TIMEOUT)
-            process.kill()
+            _kill(process)
             process.join()
 
     def abort(self) -> None:
         """Callable from any thread."""
         self._is_aborted = True
         if self._child:
-            self._child[0].kill()
+            _kill(self._child[0])
+
+
+def _kill(process: multiprocessing.process.BaseProcess) -> None:
+    """Also kills the processes that the handler has started."""
+    if process.pid and process.is_alive():
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
+        process.kill()
 
 
 def _serve(handler: Handler, pipe: Connection) -> None:
     def exit_with_parent() -> None:
         if parent := multiprocessing.parent_process():
             parent.join()
-            os._exit(1)
+            os.killpg(os.getpid(), signal.SIGKILL)
 
+    os.setpgrp()
     in_thread(exit_with_parent)
-    # A terminal or systemd signals the children too, but the parent lets their jobs finish.
+    # systemd signals the children too, but the parent lets their jobs finish.
     with stop_on_signals(lambda: None):
         pipe.send(True)
         while True:

@@ -60,7 +60,11 @@ class ProducerCore:
         # By then, every record that is in the buffer has its result.
         self.max_wait = delivery_timeout + cluster.timeout
         self.is_closed = self.has_records = False
-        self._linger, self._batch_bytes, self._buffer_bytes = linger, batch_bytes, buffer_bytes
+        self._linger, self._batch_bytes, self._buffer_bytes = (
+            float(linger),
+            batch_bytes,
+            buffer_bytes,
+        )
         self._topics: dict[str, TopicWriter] = {}
         self._failures: list[PendingRecord] = []
         self._forgotten_error: OttlaError | None = None

@@ -25,7 +25,8 @@ class RebalanceListener:
     ) -> None:
         self.events: deque[Event] = deque()
         # The assignment as the application knows it.
-        self.announced: set[Cursor] = set()
+        self._announced: set[Cursor] = set()
+        self.is_closing = False
         self._callbacks, self._owns = callbacks, owns
 
     def add(self, change: Change, cursors: Iterable[Cursor]) -> Promise[None]:
@@ -40,15 +41,27 @@ class RebalanceListener:
     @contextmanager
     def call_next(self) -> Iterator[object]:
         """Yields what the next callback returns, so that the block can await it."""
-        change, cursors, handled = self.events.popleft()
+        change, cursors, handled = self.events[0]
+        # A later event reports the partitions that were lost meanwhile.
+        owned = set(filter(self._owns, cursors))
+        if change == "assigned":
+            # The event stays until its callback succeeds, because that may have to seek.
+            yield self._call(change, added := set() if self.is_closing else owned)
+            self._announced |= added
+            if self.events and self.events[0].handled is handled:
+                self.events.popleft()
+            return
+        self.events.popleft()
+        awaits_callback = change == "revoked" and not handled.is_done
+        removed = self._announced.intersection(owned if awaits_callback else cursors)
+        self._announced -= removed
         try:
-            # A later event reports the partitions that were lost meanwhile.
-            is_stale = change == "assigned" or change == "revoked" and not handled.is_done
-            current = set(filter(self._owns, cursors) if is_stale else cursors)
-            current = current if change == "assigned" else current & self.announced
-            self.announced ^= current
-            partitions = sorted(it.partition.name for it in current)
-            callback = self._callbacks[change]
-            yield callback(partitions) if callback and partitions else None
+            yield self._call(change, removed)
         finally:
             handled.settle(None)
+
+    def _call(self, change: Change, cursors: set[Cursor]) -> object:
+        callback = self._callbacks[change]
+        return (
+            callback(sorted(it.partition.name for it in cursors)) if callback and cursors else None
+        )

@@ -80,7 +80,7 @@ def _method(
 
 
 class Consumer(BaseConsumer, _Resource):
-    """An iterator of records, for one thread at a time. Closing it leaves the group."""
+    """An iterable of records, for one thread at a time. Closing it leaves the group."""
 
     _core: ConsumerCore
     seek = _method(ConsumerCore.seek)
@@ -92,7 +92,10 @@ class Consumer(BaseConsumer, _Resource):
     subscribe = _method(ConsumerCore.subscribe)
 
     def poll(self, timeout: float | None = None, max_records: int = 500) -> list[Record]:
-        """Waits for records. Returns none after the timeout, or once the consumer is stopped."""
+        """Waits for records. Returns none after the timeout, or once the consumer is stopped.
+
+        Outside a `with` block, the first call may also take the client's `timeout` to find partitions.
+        """
         require_positive(max_records=max_records)
         deadline = math.inf if timeout is None else monotonic() + timeout
         while self._wait_for_records(deadline):
@@ -174,7 +177,7 @@ class Producer(BaseProducer, _Resource):
         """
         source = consumer._core if consumer else None
         self._transactions.check(source)
-        with self._only_transaction():
+        with self._only_transaction(source):
             try:
                 self._call(self._transactions.begin())
                 yield
@@ -205,7 +208,7 @@ class Job(BaseJob):
 
 
 class Worker(BaseWorker, _Resource):
-    """An iterator of jobs. Closing it releases those that are not settled."""
+    """An iterable of jobs. Closing it releases those that are not settled."""
 
     _core: WorkerCore
 
@@ -237,8 +240,8 @@ class Worker(BaseWorker, _Resource):
     ) -> None:
         """Processes jobs in threads until `stop`, SIGTERM or SIGINT, finishes those, and closes.
 
-        A job is accepted if the handler returns, and retried if it raises anything but `Reject` or
-        `Postpone`.
+        A job is accepted if the handler returns, and retried if it raises an `Exception` other than
+        `Reject` or `Postpone`.
 
         Args:
             time_limit: Seconds after which a job fails. Its process is killed, but a thread runs on.
@@ -275,7 +278,12 @@ class Worker(BaseWorker, _Resource):
     def _work(self, runner: ThreadRunner | ProcessRunner) -> None:
         try:
             while not self._core.is_stopped:
-                runner.prepare()
+                try:
+                    runner.prepare()
+                except RuntimeError:
+                    # The signal that stops the worker also ends a process that is still starting.
+                    if not self._core.stopped.wait(2 * POLL_STEP):
+                        raise
                 if job := self.take():
                     try:
                         job._conclude(runner.run(job))

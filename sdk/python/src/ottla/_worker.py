@@ -94,7 +94,12 @@ class WorkerCore:
         self._settled = asyncio.Event()
         self._renewal: asyncio.TimerHandle | None = None
         self._error: OttlaError | None = None
-        self.is_stopped = self.is_closed = self._has_sent_close = False
+        self.stopped: Promise[None] = Promise()
+        self.is_closed = self._has_sent_close = False
+
+    @property
+    def is_stopped(self) -> bool:
+        return self.stopped.is_done
 
     async def open(self) -> None:
         self._connect()
@@ -147,7 +152,7 @@ class WorkerCore:
         self._schedule()
 
     def stop(self) -> None:
-        self.is_stopped = True
+        self.stopped.settle(None)
         self.cluster.runtime.soon(self._flush)
 
     def _schedule(self) -> None:

@@ -88,8 +88,15 @@ export class CallbackQueue {
       if (this.#lost.size) await report(this.#lost, onLost);
       else if (this.#revoked.size) await report(this.#revoked, onRevoked);
       else {
-        for (const cursor of this.#assigned) this.#announced.add(cursor);
-        await report(this.#assigned, onAssigned);
+        const cursors = [...this.#assigned];
+        for (const cursor of cursors) this.#announced.add(cursor);
+        try {
+          await report(this.#assigned, onAssigned);
+        } catch (error) {
+          // No record is delivered until the callback succeeds, because it may have to seek.
+          this.assign(cursors.filter((it) => this.#announced.delete(it)));
+          throw error;
+        }
       }
     }
   }

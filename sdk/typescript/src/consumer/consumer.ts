@@ -258,7 +258,10 @@ export class Consumer implements AsyncIterable<ConsumedRecord>, AsyncDisposable 
   }
 
   /** Pauses these partitions, or the assigned ones, until `resume`. That outlasts rebalances. */
-  pause(partitions: readonly TopicPartition[] = this.assignment): void {
+  pause(partitions?: readonly TopicPartition[]): void {
+    if (!partitions && !this.#opening)
+      throw new RangeError("no partition is assigned yet: name the partitions to pause");
+    partitions ??= this.assignment;
     partitions.forEach(requirePartition);
     this.#fetcher.pause(partitions);
   }

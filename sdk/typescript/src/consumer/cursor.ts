@@ -26,8 +26,6 @@ export const UNKNOWN = -1n;
 /** The progress in one partition. Each offset is that of a next record. */
 export class Cursor {
   readonly partition: Partition;
-  /** Where reading began, for a rewind before the first commit. */
-  start = UNKNOWN;
   delivered = UNKNOWN;
   processed = UNKNOWN;
   committed = UNKNOWN;

@@ -36,6 +36,8 @@ interface Settings {
 export class Fetcher {
   readonly buffer: FetchBuffer;
   readonly cursors = new Map<PartitionKey, Cursor>();
+  /** Where each partition starts until its first commit, also after an abort or a rejoin. */
+  readonly #starts = new Map<PartitionKey, bigint>();
   readonly #paused = new Set<string>();
 
   constructor(
@@ -71,12 +73,10 @@ export class Fetcher {
         if (this.cursors.has(key)) continue;
         const cursor = new Cursor(key);
         // Resolved now, so that the caller misses nothing that it writes next.
-        if (this.settings.startsAtEnd)
-          cursor.start = await this.listOffset(
-            cursor.partition,
-            isFirst ? "latest" : "earliest",
-            signal,
-          );
+        if (this.settings.startsAtEnd) {
+          const end = isFirst ? "latest" : "earliest";
+          this.#starts.set(key, await this.listOffset(cursor.partition, end, signal));
+        }
         if (!signal.aborted) this.read(cursor);
       }
     }
@@ -85,6 +85,7 @@ export class Fetcher {
   /** Starts or restarts a partition, by default at its committed offset. */
   read(cursor: Cursor, offset: bigint = UNKNOWN): void {
     this.cursors.set(cursor.key, cursor);
+    if (offset !== UNKNOWN) this.#starts.set(cursor.key, offset);
     cursor.delivered = cursor.processed = offset;
     cursor.afterLastRecord = UNKNOWN;
     this.#restart(cursor);
@@ -204,12 +205,12 @@ export class Fetcher {
     const found = await this.coordinator?.committed(cursor.partition, signal);
     const committed = found?.offsets[0]?.offset ?? UNKNOWN;
     if (committed !== UNKNOWN) return { offset: committed, committed };
-    if (cursor.start === UNKNOWN) {
+    if (!this.#starts.has(cursor.key)) {
       const isEnd = this.settings.startsAtEnd && !found?.appeared.length;
       const start = await this.listOffset(cursor.partition, isEnd ? "latest" : "earliest", signal);
-      if (cursor.start === UNKNOWN) cursor.start = start;
+      if (!this.#starts.has(cursor.key)) this.#starts.set(cursor.key, start);
     }
-    return { offset: cursor.start, committed };
+    return { offset: this.#starts.get(cursor.key)!, committed };
   }
 
   /** Finds an end of the partition, or the first record from a timestamp on. */

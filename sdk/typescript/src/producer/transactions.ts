@@ -118,7 +118,7 @@ export class TransactionManager {
     const expired = () => this.cluster.timeoutError("the open transaction", true);
     await withTimeout(
       Promise.allSettled([this.#running]),
-      this.timeoutMs + this.settings.deliveryTimeoutMs,
+      this.timeoutMs + this.cluster.timeoutMs,
       expired,
     );
     await this.#aborting;

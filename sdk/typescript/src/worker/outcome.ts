@@ -1,3 +1,4 @@
+import { isGeneratorObject } from "node:util/types";
 import { inspect } from "node:util";
 import { Verdict } from "../generated/ottla/v1/share_service_pb.js";
 import type { ConsumedRecord } from "../record.js";
@@ -39,7 +40,8 @@ export async function runHandler<J extends ConsumedRecord>(
   job: J,
 ): Promise<Outcome> {
   try {
-    await job.withTraceContext(() => handler(job));
+    if (isGeneratorObject(await job.withTraceContext(() => handler(job))))
+      throw new TypeError("a handler must not be a generator, whose body would not run");
     return { verdict: Verdict.ACCEPT };
   } catch (error) {
     return outcomeOf(error);
