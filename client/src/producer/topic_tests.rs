@@ -150,7 +150,7 @@ async fn concurrent_sends_keep_their_order_while_they_wait() {
     let (other, _) = topic(&cluster, options()).await;
     let options = ProducerOptions { buffer_bytes: 20_000, ..options() };
     let producer = Producer::new(&other.shared.context.client, options);
-    let send = |n| producer.send_and_wait(TOPIC, to_partition(0, &"x".repeat(n % 7 * 100)));
+    let send = |n: usize| producer.send_and_wait(TOPIC, to_partition(0, &"x".repeat(n % 7 * 100)));
     for (offset, result) in (0..).zip(join_all((0..500).map(send)).await) {
         assert_eq!(result.expect("written").offset, Some(offset));
     }

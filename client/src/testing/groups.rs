@@ -237,7 +237,14 @@ impl GroupService for Node {
             }
             let partition = PartitionId { topic: topic_id(), index: one.partition };
             let (offset, metadata) = (one.offset, one.metadata);
-            Ok(Commit { standby: None, partition, offset, leader_epoch: None, metadata })
+            Ok(Commit {
+                retention_ms: 0,
+                standby: None,
+                partition,
+                offset,
+                leader_epoch: None,
+                metadata,
+            })
         };
         let commits = request.offsets.into_iter().map(commit).collect::<Result<Vec<_>, _>>()?;
         let now = coordinator.now();

@@ -261,6 +261,7 @@ impl World {
         let client = &self.clients[&member];
         let Some(epoch) = client.core.epoch() else { return };
         let commit = |(id, position): (&PartitionId, &u64)| Commit {
+            retention_ms: 0,
             standby: None,
             partition: *id,
             offset: *position,
