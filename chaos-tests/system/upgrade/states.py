@@ -14,6 +14,9 @@ from system.harness.wait import TIMEOUT, wait_until
 
 PASSWORD = "a password for the upgrade"
 
+# Longer than the test may take, because transactions stay open throughout.
+TRANSACTION_TIMEOUT_MS = 3_600_000
+
 
 class State:
     # The first feature level that supports it.
@@ -61,7 +64,10 @@ class Transactions(State):
         self.committed, self.aborted = self.begin(1), self.begin(2)
 
     def begin(self, offset):
-        config = {"transactional.id": f"{self.name}-{offset}", "transaction.timeout.ms": 900_000}
+        config = {
+            "transactional.id": f"{self.name}-{offset}",
+            "transaction.timeout.ms": TRANSACTION_TIMEOUT_MS,
+        }
         producer = Producer({**self.kafka, **config})
         producer.init_transactions(TIMEOUT)
         producer.begin_transaction()

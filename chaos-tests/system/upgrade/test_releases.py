@@ -13,7 +13,7 @@ from system.harness.process import run
 from system.harness.wait import wait_until
 
 from .load import Load
-from .states import KINDS, Lease, User
+from .states import KINDS, TRANSACTION_TIMEOUT_MS, Lease, User
 
 # Each release's commit and feature level.
 RELEASES = {"6479a63a": 6, "ebea149": 5, "8fab3b9": 4}
@@ -84,7 +84,8 @@ def test_upgrade_and_rollback(release, level, tmp_path, stack):
         "remote_upload_interval_ms": 500,
         "log_retention_check_ms": 300,
     }
-    options = tiering if level >= TIERING_LEVEL else {}
+    options = {"transaction_max_timeout_ms": TRANSACTION_TIMEOUT_MS}
+    options |= tiering if level >= TIERING_LEVEL else {}
     cluster = stack.enter_context(Cluster(tmp_path, options=options, binary=old))
     # That timeout exits without any teardown.
     reaper = Timer(deadline - monotonic() - 10, cluster.__exit__)
