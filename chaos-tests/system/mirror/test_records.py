@@ -12,6 +12,7 @@ from system.harness.wait import TIMEOUT, wait_until
 from system.kafka.beside import batches
 from system.kafka.beside.peer import Connection
 from system.kafka.beside.protocol import Protocol
+from system.kafka.beside.topic_ids import TopicIds
 
 from .checks import assert_rejected, mirror_health, wait_for_copy
 from .clients import Client, Java, digest
@@ -144,7 +145,7 @@ def compare_batches(kafka, ottla):
         cluster = client.admin.list_topics(topic, TIMEOUT)
         leader = cluster.brokers[cluster.topics[topic].partitions[0].leader]
         topics = [{"Topic": topic, "Partitions": [{"PartitionMaxBytes": 1 << 16}]}]
-        connection = Connection(protocol, leader.port)
+        connection = Connection(protocol, leader.port, None, TopicIds())
         response = connection.call("Fetch", 11, Topics=topics)
         connection.close()
         found = batches.seen(response["Responses"][0]["Partitions"][0]["Records"])
