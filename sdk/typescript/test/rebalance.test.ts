@@ -44,8 +44,11 @@ test("a callback may throw or close its consumer, but not poll", async (t) => {
   const { client, write } = await setup(t);
   await write("a");
   const poll = (): unknown => failing.poll();
-  const failing = client.consumer("t", { group: "g", onAssigned: poll, onRevoked: poll });
+  let calls = 0;
+  const onAssigned = () => calls++ || poll();
+  const failing = client.consumer("t", { group: "g", onAssigned, onRevoked: poll });
   await assert.rejects(failing.poll(), /already being polled/);
+  assert.equal((await failing.poll()).length, 1);
   await assert.rejects(failing.close(), /already being polled/);
   const close = (): unknown => closing.close();
   const closing = client.consumer("t", { group: "g", onAssigned: close, onRevoked: close });
