@@ -3,10 +3,10 @@
 import asyncio
 import json
 import os
-import resource
 import sys
 import uuid
 from itertools import islice
+from pathlib import Path
 from time import perf_counter, process_time, sleep
 
 client, mode, addresses, topic, count = *sys.argv[1:5], int(sys.argv[5])
@@ -15,7 +15,7 @@ KEYS = [b"key-%d" % number for number in range(count)]
 POLL_RECORDS = 500
 
 # Seconds after which long polls start to expire.
-IDLE_WARM_UP = 120
+IDLE_WARM_UP = 30
 
 
 class Clock:
@@ -61,7 +61,8 @@ def measure_resources() -> None:
     import ottla
 
     def peak_bytes() -> int:
-        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024
+        # `getrusage` would include the peak of the parent process.
+        return int(Path("/proc/self/status").read_text().split("VmHWM:")[1].split()[0]) * 1024
 
     with ottla.Client(addresses) as connection:
         connection.describe_topic(topic)

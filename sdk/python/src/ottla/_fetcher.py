@@ -5,7 +5,6 @@ half is divided into slots for larger fetches, which partitions with a backlog t
 """
 
 import asyncio
-import random
 from collections.abc import Sized
 from typing import NamedTuple, Self
 
@@ -17,8 +16,9 @@ from ._group import Partition
 from ._promise import log, wait_for_event
 from .v1 import log_service_pb2 as wire
 
-# Seconds. Long waits keep an idle consumer cheap, and random ones spread its requests.
-IDLE_WAITS = 120, 240
+# Seconds. An idle partition renews its long poll once per period. Each step renews some of them
+# together, because waking up costs more than a request.
+IDLE_PERIOD, IDLE_STEP = 280, 10
 BACKLOG_WAIT = 0.5
 
 MAX_CHUNK_BYTES = 2560 * 1024
@@ -105,7 +105,8 @@ class Fetcher:
         share = self._buffer_bytes // (2 * CHUNKS_PER_PARTITION * len(self._partitions)) + 1
         has_slot = is_behind and share < self._slot_bytes and await self._slots.acquire()
         limit = self._slot_bytes if has_slot else min(share, MAX_CHUNK_BYTES)
-        wait = BACKLOG_WAIT if has_slot else random.uniform(*IDLE_WAITS)
+        phase = hash(cursor.partition) * IDLE_STEP % IDLE_PERIOD
+        wait = BACKLOG_WAIT if has_slot else IDLE_STEP + (phase - monotonic()) % IDLE_PERIOD
         request = wire.FetchRequest(
             topic=topic,
             topic_id=topic_id,
