@@ -157,15 +157,19 @@ async fn idle_streams_end_when_their_token_expires() -> anyhow::Result<()> {
     let request =
         with_token(v1::SearchRequest { topic: NAME.to_owned(), ..Default::default() }, &token())?;
     let mut search = LogServiceClient::new(channel).search(request).await?.into_inner();
-    let only = token();
-    let mut jobs = guarded
-        .client_of("alice", Login::token(move || only.clone()))
-        .await?
-        .work_queue(NAME)
-        .open();
-    assert!(
-        timeout(PATIENCE, jobs.next()).await?.expect_err("expired").is(R::AuthenticationFailed)
-    );
+    let current = std::sync::Arc::new(std::sync::Mutex::new(Some(token())));
+    let shared = std::sync::Arc::clone(&current);
+    let login = Login::token(move || shared.lock().unwrap().clone().unwrap_or_else(token));
+    let client = guarded.client_of("alice", login).await?;
+    let mut jobs = client.work_queue(NAME).open();
+    // The worker outlasts its token, with which a call is retried.
+    ottla_chaos::process::wait_until("the token to expire", async || {
+        let described =
+            timeout(std::time::Duration::from_secs(2), client.admin().describe_topic(NAME)).await;
+        anyhow::ensure!(described.is_err(), "{described:?}");
+        Ok(())
+    })
+    .await?;
     watch.message().await?;
     for status in [
         timeout(PATIENCE, watch.message()).await?.err(),
@@ -174,6 +178,9 @@ async fn idle_streams_end_when_their_token_expires() -> anyhow::Result<()> {
         let error = ApiError::from_status(&status.context("the stream continues")?);
         assert!(error.is_token_expired() && error.is_retriable(), "{error}");
     }
+    current.lock().unwrap().take();
+    client.producer().send_and_wait(NAME, ProducerRecord::value("job")).await?;
+    next(&mut jobs).await?;
     Ok(())
 }
 
