@@ -128,7 +128,11 @@ impl Link {
                 let _ = jobs.send(Err(error)).await;
                 return;
             }
-            tracing::debug!(group = self.start.group, %error, "reopening the job stream");
+            if error.is(v1::ErrorReason::AuthenticationFailed) {
+                tracing::warn!(group = self.start.group, %error, "waiting for a new token");
+            } else {
+                tracing::debug!(group = self.start.group, %error, "reopening the job stream");
+            }
             if jobs.is_closed() && closed_at.get_or_insert_with(Instant::now).elapsed() > LAST_WORDS
             {
                 return;
