@@ -28,6 +28,13 @@ def test_concurrent_sends_keep_their_order(node, topic, buffer_bytes):
     asyncio.run(main())
 
 
+def test_a_topic_that_the_producer_has_forgotten_gets_its_next_record(client, topic, monkeypatch):
+    monkeypatch.setattr("ottla._producer.MAX_IDLE_TOPICS", 1)
+    client.create_topic(f"{topic}-other")
+    names = [topic, f"{topic}-other"] * 2
+    assert [client.send(it, "").offset for it in names] == [0, 0, 1, 1]
+
+
 def test_every_wait_has_a_timeout(node, client, topic):
     producer = client.producer(buffer_bytes=1)
     with node.freeze(1):

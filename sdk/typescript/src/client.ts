@@ -9,6 +9,7 @@ import { ProducerPool } from "./keys/producer-pool.js";
 import { defaultLogger, Log, type Logger } from "./logger.js";
 import { Producer, type ProducerOptions } from "./producer/producer.js";
 import type { SendOptions, TypedSendOptions } from "./producer/send-options.js";
+import { closeAfterBody } from "./producer/transactions.js";
 import type { Data, Position } from "./record.js";
 import { Transport } from "./transport.js";
 import { rejectUnknown, requireIntegers, requireName } from "./validate.js";
@@ -33,7 +34,7 @@ export interface ClientOptions {
 
 type Resource = Producer | Consumer | Worker;
 
-/** The connections to a cluster, which are opened on first use. The environment is read then. */
+/** The connections to a cluster, which are opened on first use. */
 export class Client extends Admin implements AsyncDisposable {
   readonly #resources = new Set<Resource>();
   #appenders?: ProducerPool;
@@ -101,7 +102,7 @@ export class Client extends Admin implements AsyncDisposable {
 
   /** Closes the client's producers, consumers and workers, and then its connections. */
   close(): Promise<void> {
-    return (this.#closing ??= this.#close());
+    return closeAfterBody(this.cluster, () => (this.#closing ??= this.#close()));
   }
 
   async #close(): Promise<void> {

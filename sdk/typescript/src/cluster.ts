@@ -86,7 +86,7 @@ export class Cluster {
     for (const [node, at] of this.#failedAt) {
       if (at < performance.now() - AVOID_FAILED_NODE_MS) this.#failedAt.delete(node);
     }
-    const known = [...new Set([...this.transport.target().bootstrap, ...this.#nodes.values()])];
+    const known = [...new Set([...this.transport.bootstrap, ...this.#nodes.values()])];
     const healthy = known.filter((it) => !this.#failedAt.has(it));
     const usable = healthy.length ? healthy : known;
     return usable[++this.#turn % usable.length]!;

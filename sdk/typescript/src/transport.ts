@@ -77,23 +77,16 @@ export class Transport {
   readonly #current = new Map<string, Connection>();
   /** Includes retired connections that still have calls. */
   readonly #open = new Set<Connection>();
-  #bootstrap?: string[];
-  #security?: Security;
+  readonly #security: Security;
+  readonly bootstrap: string[];
 
   constructor(readonly settings: Settings) {
     const { bootstrap, credentials, clientId } = settings;
     if (!/^[ -~]{0,255}$/.test(clientId)) {
       throw new TypeError("clientId must have at most 255 printable ASCII characters");
     }
-    if (bootstrap !== undefined) this.#bootstrap = parseAddresses(bootstrap);
-    if (credentials !== undefined) this.#security = securityOf(credentials);
-  }
-
-  /** Reads the environment at first use, because tests and dotenv set it after modules have loaded. */
-  target(): Security & { bootstrap: string[] } {
-    this.#security ??= securityOf(credentialsFromEnv());
-    this.#bootstrap ??= parseAddresses(process.env.OTTLA_BOOTSTRAP || "127.0.0.1:7401");
-    return { bootstrap: this.#bootstrap, ...this.#security };
+    this.bootstrap = parseAddresses(bootstrap ?? (process.env.OTTLA_BOOTSTRAP || "127.0.0.1:7401"));
+    this.#security = securityOf(credentials ?? credentialsFromEnv());
   }
 
   #connection(address: string, method: DescMethod): Connection {
@@ -102,7 +95,7 @@ export class Transport {
     const known = this.#current.get(key);
     if (known && !known.isRetired) return known;
     for (const [name, it] of this.#current) if (it.isRetired) this.#current.delete(name);
-    const settings = { ...this.settings, ...this.target() };
+    const settings = { ...this.settings, ...this.#security };
     const connection: Connection = new Connection(address, settings, () =>
       this.#open.delete(connection),
     );
@@ -112,7 +105,7 @@ export class Transport {
   }
 
   #authorization(signal: AbortSignal): Promise<string | undefined> {
-    const { credentials } = this.target();
+    const { credentials } = this.#security;
     if (!credentials.token) return authorization(credentials);
     // Heartbeats and streams have no other deadline before they are sent.
     return withTimeout(

@@ -38,6 +38,43 @@ test("buffered records are written at the end of a program, or reported", async 
   );
 });
 
+for (const signal of ["SIGTERM", "SIGINT"]) {
+  test(`an unhandled ${signal} ends the process after a flush, or reports the records`, async (t) => {
+    const { client, runBlocking } = await setup(t);
+    const program = (writer: string) => `
+      await ${writer}.producer({ lingerMs: 100_000 }).enqueue("t", "a");
+      process.kill(process.pid, "${signal}");
+      await new Promise(() => {})`;
+    assert.throws(() => runBlocking(program("client")), { signal });
+    assert.deepEqual(await client.endOffsets("t"), [1n]);
+    const unanswered = `${SERVER}
+      await new Promise((resolve) => server.once("listening", resolve));
+      ${program(`new Client({ bootstrap: "127.0.0.1:" + server.address().port })`)}`;
+    assert.throws(() => runBlocking(unanswered), { signal, message: /1 unacknowledged/ });
+  });
+}
+
+test("closing from a transaction's body takes effect after the commit", async (t) => {
+  const { client, connect } = await setup(t);
+  const writer = connect();
+  const producer = writer.producer({ transactionalId: "x" });
+  await producer.transaction(async (transaction) => {
+    await producer.close();
+    await writer.close();
+    await transaction.send("t", "a");
+  });
+  await writer.close();
+  assert.deepEqual(await texts(client.consumer("t"), 1), ["a"]);
+});
+
+test("a topic that the producer has forgotten gets its next record", async (t) => {
+  const { client } = await setup(t);
+  await client.send("t", "a");
+  // An invalid name counts as a topic, but needs no request.
+  for (let count = 0; count < 10_000; count++) await assert.rejects(client.send("", ""));
+  assert.equal((await client.send("t", "b")).offset, 1n);
+});
+
 test("an unknown option is reported once", async (t) => {
   const { client, warnings } = await setup(t);
   const options = { delay: 1 } as never;

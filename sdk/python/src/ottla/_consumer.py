@@ -28,6 +28,9 @@ POSITIONS = {"earliest": wire.OFFSET_POSITION_EARLIEST, "latest": wire.OFFSET_PO
 
 Offsets = Mapping[TopicPartition, int] | Mapping[tuple[str, int], int]
 
+# Limits the start offsets of partitions that are no longer assigned.
+MAX_FORMER_STARTS = 10_000
+
 
 class ConsumerCore:
     def __init__(
@@ -256,6 +259,9 @@ class ConsumerCore:
     def _release(self, group: Group, cursors: list[Cursor]) -> None:
         owned = [self._cursors.pop(it.partition) for it in cursors if self._owns(it)]
         self._has_lost_records |= any(it.progress.after_last_record > it.committed for it in owned)
+        former = [it for it in self._starts if it not in self._cursors]
+        for partition in former[:-MAX_FORMER_STARTS]:
+            del self._starts[partition]
         group.state.on_released(now_ms(), {it.partition for it in owned})
 
     def _restart(self, cursor: Cursor, offset: int | None = None) -> None:

@@ -22,6 +22,7 @@ OBJECT_BYTES = 300
 RECORDS_PER_STEP = 5_000
 
 MAX_REMEMBERED_FAILURES = 1_000
+MAX_IDLE_TOPICS = 10_000
 
 
 class ProducerCore:
@@ -69,7 +70,7 @@ class ProducerCore:
         self._failures: list[PendingRecord] = []
         self._forgotten_error: OttlaError | None = None
         self._sequences = itertools.count()
-        self._admitted_bytes = self._flushes = 0
+        self._admitted_bytes = self._flushes = self._topics_added = 0
         # The application's threads also change the following.
         self._inbox: deque[PendingRecord] = deque()
         self._total_bytes = 0
@@ -129,12 +130,21 @@ class ProducerCore:
             self._admitted_bytes += record.size + OBJECT_BYTES
             self.has_records = True
             if not (writer := self._topics.get(record.topic)):
+                if not self.sender.transactional_id:
+                    self._evict_idle_topics()
+                self._topics_added += 1
                 writer = TopicWriter(
                     record.topic, self.sender, self._batch_bytes, self._current_linger
                 )
                 self._topics[record.topic] = writer
             writer.add(record)
         self.cluster.runtime.soon(self._admit)
+
+    def _evict_idle_topics(self) -> None:
+        if self._topics_added >= MAX_IDLE_TOPICS:
+            self._topics = {name: it for name, it in self._topics.items() if not it.is_idle}
+            # Their sequences restart, so with the same id, new batches would look like retries.
+            self.sender.identity, self._topics_added = None, 0
 
     @property
     def _is_full(self) -> bool:
@@ -202,6 +212,7 @@ class ProducerCore:
             log.error("terminated with unacknowledged records, which may be lost")
 
     def start_transaction(self, identity: ProducerPlace) -> None:
+        self._evict_idle_topics()
         self.sender.identity, self.sender.first_error, self.has_records = identity, None, False
         for writer in self._topics.values():
             writer.start_transaction()

@@ -50,6 +50,10 @@ class TopicWriter:
         self._keyless: int | None = None
         self._has_written = False
 
+    @property
+    def is_idle(self) -> bool:
+        return not self._loader and not any(it.task for it in self._lanes)
+
     def records(self) -> Iterator[PendingRecord]:
         for lane in self._lanes:
             yield from lane.in_flight

@@ -32,6 +32,9 @@ interface Settings {
   partitions: readonly number[] | undefined;
 }
 
+// Limits the start offsets of partitions that are no longer assigned.
+const MAX_FORMER_STARTS = 10_000;
+
 /** Prefetches the assigned partitions into a buffer. */
 export class Fetcher {
   readonly buffer: FetchBuffer;
@@ -85,6 +88,10 @@ export class Fetcher {
   /** Starts or restarts a partition, by default at its committed offset. */
   read(cursor: Cursor, offset: bigint = UNKNOWN): void {
     this.cursors.set(cursor.key, cursor);
+    for (const key of this.#starts.keys()) {
+      if (this.#starts.size <= this.cursors.size + MAX_FORMER_STARTS) break;
+      if (!this.cursors.has(key)) this.#starts.delete(key);
+    }
     if (offset !== UNKNOWN) this.#starts.set(cursor.key, offset);
     cursor.delivered = cursor.processed = offset;
     cursor.afterLastRecord = UNKNOWN;

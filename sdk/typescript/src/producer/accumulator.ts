@@ -20,6 +20,7 @@ import { Sender, type Identity, type PendingRecord, type SenderContext } from ".
 
 // An estimate of the heap objects of a buffered record.
 const RECORD_OVERHEAD_BYTES = 192;
+const MAX_IDLE_TOPICS = 10_000;
 const METADATA_MAX_AGE_MS = 10_000;
 
 export interface Settings {
@@ -58,6 +59,7 @@ export class Accumulator {
   #appended = 0;
   #completed = 0;
   #repartitions = 0;
+  #topicsAdded = 0;
   #isClosed = false;
   /** What the next flush throws. */
   #failure?: unknown;
@@ -131,7 +133,10 @@ export class Accumulator {
       });
     }
     let topic = this.#topics.get(name);
-    if (!topic) this.#topics.set(requireName(name), (topic = new Topic(name)));
+    if (!topic) {
+      if (++this.#topicsAdded % MAX_IDLE_TOPICS === 0) this.#evictIdleTopics();
+      this.#topics.set(requireName(name), (topic = new Topic(name)));
+    }
     const size = bytes.length + RECORD_OVERHEAD_BYTES;
     const record = {
       bytes,
@@ -156,6 +161,14 @@ export class Accumulator {
         );
       this.#route(topic, record);
     }
+  }
+
+  #evictIdleTopics(): void {
+    if (this.settings.transactionalId) return;
+    for (const [name, { loading, senders }] of this.#topics)
+      if (!loading && [...senders.values()].every((it) => it.isIdle)) this.#topics.delete(name);
+    // Their sequences restart, so with the same ID, new batches would look like retries.
+    this.#context.identity = undefined;
   }
 
   #route(topic: Topic, record: PendingRecord): void {

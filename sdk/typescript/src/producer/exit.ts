@@ -1,5 +1,9 @@
 // Reports the records that are still buffered when the process ends.
 
+import { setTimeout } from "node:timers/promises";
+
+const DRAIN_TIMEOUT_MS = 5_000;
+
 interface RecordBuffer {
   drain(): Promise<void>;
   reportUnwritten(): void;
@@ -21,8 +25,9 @@ export function unwatchAtExit(buffer: RecordBuffer): void {
   if (!buffers.size) process.off("exit", report);
 }
 
-/** Writes the current records and reports later ones, because a fatal signal emits no `exit`. */
+/** Writes the current records and reports the rest, because a fatal signal emits no `exit`. */
 export async function drainBeforeSignal(): Promise<void> {
-  await Promise.all(Array.from(buffers, (it) => it.drain()));
+  const drained = Promise.all(Array.from(buffers, (it) => it.drain()));
+  await Promise.race([drained, setTimeout(DRAIN_TIMEOUT_MS)]);
   report();
 }

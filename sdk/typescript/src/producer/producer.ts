@@ -1,11 +1,17 @@
 import type { Cluster } from "../cluster.js";
 import { ClosedError } from "../errors.js";
 import type { Data, Position } from "../record.js";
+import { flushOnShutdown } from "../shutdown.js";
 import { rejectUnknown, requireIntegers } from "../validate.js";
 import { Accumulator } from "./accumulator.js";
 import { requireCompression, type Compression } from "./record-batch.js";
 import type { SendOptions, TypedSendOptions, WaitOptions } from "./send-options.js";
-import { TransactionManager, type Transaction, type TransactionOptions } from "./transactions.js";
+import {
+  closeAfterBody,
+  TransactionManager,
+  type Transaction,
+  type TransactionOptions,
+} from "./transactions.js";
 
 export interface ProducerOptions {
   /** How long a batch waits for more records. Default: 5 ms. */
@@ -22,6 +28,8 @@ export interface ProducerOptions {
   transactionalId?: string;
   /** Default: 60 s. */
   transactionTimeoutMs?: number;
+  /** After an `enqueue`, an unhandled SIGTERM or SIGINT first flushes for up to 5 s. Default: true. */
+  handleSignals?: boolean;
 }
 
 async function outsideTransaction(): Promise<never> {
@@ -32,6 +40,8 @@ async function outsideTransaction(): Promise<never> {
 export class Producer implements AsyncDisposable {
   readonly #records: Accumulator;
   readonly #transactions?: TransactionManager;
+  readonly #handleSignals: boolean;
+  #releaseSignals?: () => void;
   #closing?: Promise<void>;
 
   constructor(
@@ -47,6 +57,7 @@ export class Producer implements AsyncDisposable {
       compression,
       transactionalId,
       transactionTimeoutMs = 60_000,
+      handleSignals = true,
       ...rest
     } = options;
     rejectUnknown(rest);
@@ -63,6 +74,7 @@ export class Producer implements AsyncDisposable {
       compression,
       transactionalId,
     };
+    this.#handleSignals = handleSignals;
     this.#records = new Accumulator(cluster, settings);
     if (transactionalId)
       this.#transactions = new TransactionManager(cluster, settings, transactionTimeoutMs);
@@ -79,7 +91,9 @@ export class Producer implements AsyncDisposable {
   enqueue<T>(topic: string, value: T, options: TypedSendOptions<T>): Promise<void>;
   enqueue(topic: string, value: Data, options?: SendOptions): Promise<void>;
   enqueue(topic: string, value: Data, options?: SendOptions): Promise<void> {
-    return this.#transactions ? outsideTransaction() : this.#records.enqueue(topic, value, options);
+    if (this.#transactions) return outsideTransaction();
+    if (this.#handleSignals && !this.#closing) this.#releaseSignals ??= flushOnShutdown(this);
+    return this.#records.enqueue(topic, value, options);
   }
 
   /** Waits for all records so far. Rejects if an enqueued record has failed since the last flush. */
@@ -100,10 +114,15 @@ export class Producer implements AsyncDisposable {
 
   /** Flushes, or waits for the open transaction. */
   close(): Promise<void> {
-    return (this.#closing ??= this.#records
+    return closeAfterBody(this.#transactions, () => (this.#closing ??= this.#close()));
+  }
+
+  #close(): Promise<void> {
+    return this.#records
       .close()
       .finally(() => this.#transactions?.finish())
-      .finally(this.onClose));
+      .finally(this.#releaseSignals)
+      .finally(this.onClose);
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -74,6 +74,10 @@ export class Sender {
     private readonly onRecreated: (records: PendingRecord[]) => void,
   ) {}
 
+  get isIdle(): boolean {
+    return !this.#batches.length;
+  }
+
   /** Whether the record fits into an open batch. */
   fits(record: PendingRecord, batchBytes: number): boolean {
     const last = this.#batches.at(-1);

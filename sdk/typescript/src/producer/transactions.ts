@@ -1,3 +1,4 @@
+import { AsyncLocalStorage } from "node:async_hooks";
 import { abortable, checkSignal, onAbort, withTimeout, type Cancellable } from "../async.js";
 import type { Cluster } from "../cluster.js";
 import type { Consumer } from "../consumer/consumer.js";
@@ -17,6 +18,25 @@ export type Transaction = Pick<Producer, "send" | "enqueue">;
 export interface TransactionOptions extends Cancellable {
   /** Commits the records that this consumer has returned, and rejects its polls meanwhile. An abort rewinds it. */
   consumer?: Consumer;
+}
+
+interface BodyScope {
+  manager: TransactionManager;
+  cluster: Cluster;
+  isRunning: boolean;
+}
+
+const bodies = new AsyncLocalStorage<BodyScope | undefined>();
+
+/** Closing waits for the owner's transactions, so a call from their body only starts it. */
+export function closeAfterBody(
+  owner: Cluster | TransactionManager | undefined,
+  close: () => Promise<void>,
+): Promise<void> {
+  const scope = bodies.getStore();
+  if (!scope?.isRunning || (owner !== scope.cluster && owner !== scope.manager)) return close();
+  bodies.run(undefined, close).catch((error) => scope.cluster.log.error(`cannot close: ${error}`));
+  return Promise.resolve();
 }
 
 /** Runs the transactions of one producer, one at a time. */
@@ -65,6 +85,7 @@ export class TransactionManager {
     const committer = consumer?.committer();
     let records: Accumulator | undefined;
     let isCommitting = false;
+    const scope = { manager: this, cluster: this.cluster, isRunning: true };
     consumer?.lock();
     const detach = signal && onAbort(signal, () => records?.abort(signal.reason));
     try {
@@ -73,10 +94,11 @@ export class TransactionManager {
       checkSignal(signal);
       this.#isSettled = false;
       records = new Accumulator(this.cluster, this.settings, producer);
-      const result = await body({
+      const result = await bodies.run(scope, body, {
         send: records.send.bind(records),
         enqueue: records.enqueue.bind(records),
       });
+      scope.isRunning = false;
       await records.close(signal);
       const { producerId, producerEpoch } = producer;
       const identity = { transactionalId, producerId, producerEpoch };
@@ -95,6 +117,7 @@ export class TransactionManager {
       this.#isSettled = true;
       return result;
     } catch (error) {
+      scope.isRunning = false;
       records?.abort(error);
       committer?.rewind();
       if (records) {
@@ -113,7 +136,7 @@ export class TransactionManager {
     }
   }
 
-  /** Waits for the open transaction. The wait is limited, because its body may be the caller. */
+  /** Waits for the open transaction. The wait is limited, because its body may never return. */
   async finish(): Promise<void> {
     const expired = () => this.cluster.timeoutError("the open transaction", true);
     await withTimeout(

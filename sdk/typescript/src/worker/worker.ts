@@ -4,12 +4,12 @@ import type { Cluster } from "../cluster.js";
 import { ClosedError, DeadlineExceededError, type OttlaError } from "../errors.js";
 import { encodeFilters, type Filter } from "../filter.js";
 import { Verdict } from "../generated/ottla/v1/share_service_pb.js";
+import { onShutdown } from "../shutdown.js";
 import { rejectUnknown, requireIntegers, requireName } from "../validate.js";
 import { Job } from "./job.js";
 import { Leases, type Lease } from "./leases.js";
 import { outcomeOf, runHandler, type Outcome } from "./outcome.js";
 import { Session } from "./session.js";
-import { onShutdown } from "./shutdown.js";
 import { HandlerThread } from "./thread.js";
 
 // A job that may have waited this long is renewed before it starts. No lease is shorter.
