@@ -24,7 +24,8 @@ def bill() -> None:
             number = record.decode(JSON)["number"]
             time.sleep(0.02)  # Stands for a call to a payment service.
             done = {"partition": record.partition, "offset": record.offset, "number": number}
-            print(json.dumps(done), flush=True)
+            # One write, so that the lines of two workers do not mix.
+            print(f"{json.dumps(done)}\n", end="", flush=True)
     except Exception:
         # gunicorn replaces a worker that no longer bills.
         os.kill(os.getpid(), signal.SIGTERM)
