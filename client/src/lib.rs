@@ -119,7 +119,7 @@ pub use credentials::Credentials;
 pub use endpoint::HostPort;
 pub use error::ClientError;
 pub use groups::{Lag, Reached};
-pub use keys::{Append, Appended, HistoryOptions, KeyPage, KeyedTopic};
+pub use keys::{Append, Appended, FoldOptions, HistoryOptions, KeyPage, KeyedTopic};
 pub use login::Login;
 pub use mirrors::MirrorVerification;
 pub use offsets::Extent;

@@ -6,7 +6,7 @@
 
 use crate::{ClientError, HostPort};
 use bytes::Bytes;
-use ottla_proto::{Leader, MAX_BATCH_BYTES, TopicId, nearby_follower, v1};
+use ottla_proto::{Leader, MAX_BATCH_BYTES, Partitioner, TopicId, nearby_follower, v1};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap};
 use tokio::sync::watch;
@@ -30,6 +30,7 @@ pub(crate) struct TopicShape {
     /// Its id. A topic that is deleted and created again gets a new one.
     pub(crate) id: Option<TopicId>,
     pub(crate) partitions: u32,
+    pub(crate) partitioner: Partitioner,
     /// Largest batch that the topic accepts, in bytes.
     pub(crate) max_batch_bytes: usize,
 }
@@ -56,6 +57,7 @@ struct State {
 struct Topic {
     id: Bytes,
     max_batch_bytes: usize,
+    partitioner: Partitioner,
     partitions: Vec<Partition>,
 }
 
@@ -115,6 +117,7 @@ impl MetadataCache {
             id: TopicId::from_wire(&topic.id),
             partitions: u32::try_from(topic.partitions.len()).ok()?,
             max_batch_bytes: topic.max_batch_bytes,
+            partitioner: topic.partitioner,
         })
     }
 
@@ -259,7 +262,11 @@ impl State {
                 slot.clone_from(known);
             }
         }
-        self.topics.insert(topic.name, Topic { id: topic.topic_id, max_batch_bytes, partitions });
+        let partitioner = Partitioner::from_name(&topic.partitioner).unwrap_or_default();
+        self.topics.insert(
+            topic.name,
+            Topic { id: topic.topic_id, max_batch_bytes, partitioner, partitions },
+        );
     }
 }
 

@@ -22,6 +22,12 @@ pub const REPLAYED_FOR: &str = "ottla-replayed-for";
 /// The topic in which [`REPLAYED_FOR`] applies. Earlier releases do not write it.
 pub const REPLAYED_IN: &str = "ottla-replayed-in";
 
+/// The value of [`REPLAYED_IN`] that workers get, so that a forwarded mark has no effect.
+pub const NO_TOPIC: &str = "";
+
+/// The name under which workers get a [`JOB_ID`] that a node has generated. It has no effect.
+pub const GENERATED_JOB_ID: &str = "ottla-generated-job-id";
+
 /// The headers that control a job, each with its name in a dead letter, where it has no effect.
 const CONTROL: [(&str, &str); 4] = [
     (DELIVER_AT, "ottla-original-deliver-at"),

@@ -29,7 +29,7 @@ mod unary;
 #[cfg(feature = "grpc")]
 pub use error::{ApiError, ERROR_DOMAIN, Leader, reason_name};
 pub use ids::*;
-pub use partitioning::partition_for_key;
+pub use partitioning::{Partitioner, partition_for_key};
 pub use racks::nearby_follower;
 #[cfg(feature = "grpc")]
 pub use topics::uncovered_partition;

@@ -1,5 +1,62 @@
 //! The partition of a key, as Kafka's clients compute it.
 
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// The value of the topic option `key.partitioner`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Partitioner {
+    /// The default of Kafka's Java client.
+    #[default]
+    Murmur2,
+    /// The default of librdkafka.
+    Crc32,
+    /// The default of sarama.
+    Fnv1a,
+}
+
+impl Partitioner {
+    /// In the order of their discriminants.
+    pub const ALL: [Self; 3] = [Self::Murmur2, Self::Crc32, Self::Fnv1a];
+
+    /// Returns the partitioner with this name.
+    #[must_use]
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|it| name.eq_ignore_ascii_case(it.name()))
+    }
+
+    fn name(self) -> &'static str {
+        ["murmur2", "crc32", "fnv1a"][self as usize]
+    }
+
+    /// The same partitioner in librdkafka's option `partitioner`.
+    #[must_use]
+    pub fn librdkafka_name(self) -> &'static str {
+        ["murmur2_random", "consistent_random", "fnv1a_random"][self as usize]
+    }
+
+    /// Returns the partition of a key. `partitions` must not be 0.
+    #[must_use]
+    pub fn partition(self, key: &[u8], partitions: u32) -> u32 {
+        match self {
+            Self::Murmur2 => partition_for_key(key, partitions),
+            Self::Crc32 => crc32fast::hash(key) % partitions,
+            Self::Fnv1a => {
+                let step =
+                    |hash: u32, byte: &u8| (hash ^ u32::from(*byte)).wrapping_mul(0x0100_0193);
+                key.iter().fold(0x811c_9dc5, step).cast_signed().unsigned_abs() % partitions
+            }
+        }
+    }
+}
+
+impl fmt::Display for Partitioner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
 /// Seed of the hash, fixed by Kafka's clients.
 const SEED: u32 = 0x9747_b28c;
 

@@ -1,5 +1,6 @@
 //! The state of a work queue, as the requests that restore it. Backups and buckets store it.
 
+use crate::redrive::{SPARE_OFFSETS, spare_offset};
 use crate::v1::{self, JobState, RestoreShareGroupRequest as Request};
 use std::ops::Range;
 
@@ -55,6 +56,9 @@ impl QueueExport {
         let keep = |topic: &mut String| rename(topic).map(|name| *topic = name).is_some();
         self.0.retain_mut(|request| {
             request.bindings.retain_mut(|bindings| keep(&mut bindings.topic));
+            for job in request.jobs.iter_mut().flat_map(|page| &mut page.jobs) {
+                job.letter.take_if(|letter| !keep(&mut letter.topic));
+            }
             request.jobs.is_none() || keep(&mut request.topic)
         });
         self.0.iter().any(|request| request.jobs.is_some())
@@ -83,16 +87,24 @@ impl QueueExport {
                 gap.end = map(topic, *partition, gap.end.min(source.next));
                 gap.start < gap.end
             });
-            let mut exists = |offset: &mut u64| {
-                let after = map(topic, *partition, offset.saturating_add(1));
-                *offset = map(topic, *partition, *offset);
+            let mut exists = |topic: &str, partition, offset: &mut u64| {
+                let after = map(topic, partition, offset.saturating_add(1));
+                *offset = map(topic, partition, *offset);
                 after > *offset
             };
             page.jobs.retain_mut(|job| {
-                source.is_unread(job.offset) == (job.state() == JobState::Cancelled)
-                    && exists(&mut job.offset)
+                job.letter.take_if(|it| !exists(&it.topic, it.partition, &mut it.offset));
+                let has_record = job.offset < SPARE_OFFSETS
+                    && source.is_unread(job.offset) == (job.state() == JobState::Cancelled)
+                    && exists(topic, *partition, &mut job.offset);
+                if let Some(letter) = job.letter.as_ref().filter(|_| !has_record) {
+                    job.offset = spare_offset(letter.offset);
+                }
+                has_record || job.letter.is_some()
             });
-            page.ids.retain_mut(|id| id.offset < source.next && exists(&mut id.offset));
+            page.ids.retain_mut(|id| {
+                id.offset < source.next && exists(topic, *partition, &mut id.offset)
+            });
         }
     }
 

@@ -3,11 +3,36 @@
 //! Nodes apply them in `RedriveDeadLetters`. The client applies them when it replays retry topics,
 //! and when the coordinator's release predates that call.
 
+use crate::headers::{REPLAYED_FOR, REPLAYED_IN, is_failure_history, restored_name};
 use crate::v1;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The longest topic name that leaves space for the suffix of its dead-letter topic.
 const MAX_STEM_BYTES: usize = 244;
+
+/// A redriven job whose offset is unknown or in use gets one from here on. No log reaches these
+/// offsets, and JSON numbers still represent them exactly.
+pub const SPARE_OFFSETS: u64 = 1 << 52;
+
+/// The first spare offset to try for the letter at `offset`.
+#[must_use]
+pub fn spare_offset(offset: u64) -> u64 {
+    SPARE_OFFSETS + offset % SPARE_OFFSETS
+}
+
+/// Turns the headers of a dead letter into those of its job, with a mark that applies in `topic`.
+pub fn restore_headers(headers: &mut Vec<v1::Header>, queue: &str, topic: &str) {
+    headers.retain(|header| !is_failure_history(&header.name));
+    for header in &mut *headers {
+        if let Some(name) = restored_name(&header.name) {
+            header.name = name.into();
+        }
+    }
+    headers.extend([(REPLAYED_FOR, queue), (REPLAYED_IN, topic)].map(|(name, value)| v1::Header {
+        name: name.into(),
+        value: Some(value.to_owned().into()),
+    }));
+}
 
 /// The default dead-letter topic of a topic.
 #[must_use]
@@ -74,11 +99,19 @@ pub struct Progress {
     pub in_flight: Option<InFlight>,
 }
 
-/// A letter's write. Repeating it with the same producer id and epoch creates no duplicate.
+/// How a letter returns to its queue, and what identifies a retry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Method {
+    /// The queue reopens the job.
+    Reopen { sequence: u64 },
+    /// Below feature level 7, the topic gets a copy.
+    Copy { producer_id: i64, producer_epoch: i16 },
+}
+
+/// A letter's redrive. Repeating it creates no duplicate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InFlight {
-    pub producer_id: i64,
-    pub producer_epoch: i16,
+    pub method: Method,
     pub offset: u64,
     /// The partitions of the destination at the first attempt. Only the same partition deduplicates.
     pub partitions: u32,
@@ -88,13 +121,20 @@ pub struct InFlight {
 
 impl InFlight {
     fn parse(line: &str) -> Option<Self> {
-        let mut fields = line.strip_prefix("sending ")?.splitn(5, ' ');
+        let mut fields = line.split(' ');
+        let method = match fields.next()? {
+            "reopening" => Method::Reopen { sequence: fields.next()?.parse().ok()? },
+            "sending" => Method::Copy {
+                producer_id: fields.next()?.parse().ok()?,
+                producer_epoch: fields.next()?.parse().ok()?,
+            },
+            _ => return None,
+        };
         Some(Self {
-            producer_id: fields.next()?.parse().ok()?,
-            producer_epoch: fields.next()?.parse().ok()?,
+            method,
             offset: fields.next()?.parse().ok()?,
             partitions: fields.next()?.parse().ok()?,
-            filter: fields.next()?.to_owned(),
+            filter: Vec::from_iter(fields).join(" "),
         })
     }
 }
@@ -130,8 +170,14 @@ impl Progress {
         let filters = self.by_filter.iter().map(|(filter, offset)| format!("{offset} {filter}\n"));
         let skipped = self.skipped.iter().map(|offset| format!("skipped {offset}\n"));
         let in_flight = self.in_flight.iter().map(|letter| {
-            let InFlight { producer_id, producer_epoch, offset, partitions, filter } = letter;
-            format!("sending {producer_id} {producer_epoch} {offset} {partitions} {filter}\n")
+            let InFlight { method, offset, partitions, filter } = letter;
+            let method = match method {
+                Method::Reopen { sequence } => format!("reopening {sequence}"),
+                Method::Copy { producer_id, producer_epoch } => {
+                    format!("sending {producer_id} {producer_epoch}")
+                }
+            };
+            format!("{method} {offset} {partitions} {filter}\n")
         });
         filters.chain(skipped).chain(in_flight).collect()
     }

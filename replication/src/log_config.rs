@@ -34,11 +34,11 @@ pub(crate) fn log_config(topic: &TopicConfig) -> LogConfig {
 
 /// The keys of a partition, if its topic has a key index.
 pub(crate) fn key_space(topic: &Topic, partition: u32) -> Option<KeySpace> {
-    topic
-        .config
-        .key_index
-        .is_enabled()
-        .then_some(KeySpace { partition, partitions: topic.partitions })
+    topic.config.key_index.is_enabled().then_some(KeySpace {
+        partition,
+        partitions: topic.partitions,
+        partitioner: topic.config.key_partitioner,
+    })
 }
 
 /// A coordinator loads its whole log, and the active segment is never compacted.

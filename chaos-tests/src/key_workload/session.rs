@@ -122,6 +122,11 @@ impl Session {
                 found.records.len() <= options.max_records as usize,
                 "{found:?} exceeds {options:?}"
             );
+            let is_compacted = self.context.environment.is_compacted;
+            anyhow::ensure!(
+                found.is_complete || is_compacted,
+                "{found:?} is incomplete without cause"
+            );
             let page = Page {
                 key: key.to_owned(),
                 newest_first: options.newest_first,

@@ -1,5 +1,8 @@
 //! Conditional appends and reads by key through faults, in random combinations with compaction,
-//! tiering, reassignments, damaged files and an index that is enabled late.
+//! tiering, reassignments, damaged files, a queue with redrives, changes of options, and an index
+//! that is enabled late.
+
+mod projection;
 
 use super::application::{self, POLL_INTERVAL, prepare, retry};
 use super::bucket::Bucket;
@@ -17,7 +20,9 @@ use futures::FutureExt as _;
 use futures::future::try_join_all;
 use ottla_client::{Client, TopicChange};
 use ottla_host::{ChannelOptions, Network};
+use ottla_metadata::records::FeatureLevel;
 use parking_lot::Mutex;
+use projection::Projection;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::sync::Arc;
@@ -28,6 +33,9 @@ use tokio::time::{sleep, timeout};
 
 /// Precedes each fault, so that it hits a cluster with requests in flight.
 const CALM: Window = Window { fault: Fault::Calm, lasts: Duration::from_millis(1_500) };
+
+/// Compaction learns of a new queue within this time.
+const HOLD_DELAY: Duration = Duration::from_secs(11);
 
 const INDEX: [(&str, &str); 1] = [("key.index", "true")];
 
@@ -52,6 +60,7 @@ struct Plan {
     /// Also the amount of log per index file.
     segment_bytes: u64,
     has_reassignments: bool,
+    has_queue: bool,
     index_delay: Option<Duration>,
 }
 
@@ -64,6 +73,7 @@ pub(super) fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Res
         storage: if options.tiered { Storage::Tiered } else { storage },
         segment_bytes: if rng.random_ratio(3, 4) { 4_096 } else { 16_384 },
         has_reassignments: rng.random(),
+        has_queue: seed % 5 < 3 && options.level >= FeatureLevel::KEYS_WITH_QUEUES,
         index_delay: (seed % 4 == 3).then_some(index_delay),
     };
     trace::told(&format!("{plan:?}"));
@@ -105,6 +115,52 @@ async fn run(
 ) -> anyhow::Result<String> {
     let client = prepare(1..=plan.nodes, 3).boxed_local().await?;
     create_topic(&client, plan).boxed_local().await?;
+    let clients = run_clients(shared, plan, seed, members, client.clone()).boxed_local();
+    if !plan.has_queue {
+        return clients.await;
+    }
+    let projection = Projection::create(&client).boxed_local().await?;
+    if plan.storage == Storage::Compacted {
+        sleep(HOLD_DELAY).await;
+    }
+    tokio::select! {
+        biased;
+        failed = projection.run(&client).boxed_local() => failed.and(Err(anyhow::anyhow!("the queue ended"))),
+        summary = async { Ok(format!("{}, {} redriven", clients.await?, projection.check().await?)) } => summary,
+    }
+}
+
+/// Tries a change that would delete history, or else makes a harmless one.
+async fn change_option(client: &Client) -> anyhow::Result<()> {
+    let (name, value, is_harmful) = [
+        ("cleanup.policy", "compact", true),
+        ("retention.bytes", "1", true),
+        ("unclean.leader.election.enable", "true", true),
+        ("compression.type", "zstd", false),
+        ("compression.type", "producer", false),
+    ][rand::random_range(0..5)];
+    let (admin, set) = (client.admin(), [(name.to_owned(), value.to_owned())]);
+    let is_accepted = match is_harmful && rand::random() {
+        true => admin
+            .alter_config(ottla_client::ConfigChange { set: set.into(), ..Default::default() })
+            .await
+            .is_ok(),
+        false => admin
+            .alter_topic(TOPIC, TopicChange { set: set.into(), ..Default::default() })
+            .await
+            .is_ok(),
+    };
+    anyhow::ensure!(!(is_accepted && is_harmful), "{name}={value} was accepted");
+    Ok(())
+}
+
+async fn run_clients(
+    shared: &Shared,
+    plan: Plan,
+    seed: u64,
+    members: &Mutex<Members>,
+    client: Client,
+) -> anyhow::Result<String> {
     let workload = start_workload(plan).await?;
     shared.begun.store(true, Relaxed);
     let is_over = || shared.over.load(Relaxed);
@@ -117,12 +173,18 @@ async fn run(
         }
         Ok(())
     };
-    let enable_index = async {
-        let Some(delay) = plan.index_delay else { return Ok(()) };
-        sleep(delay).await;
-        configure(&client, &INDEX).await
+    let change_options = async {
+        if let Some(delay) = plan.index_delay {
+            sleep(delay).await;
+            configure(&client, &INDEX).await?;
+        }
+        while plan.storage != Storage::Compacted && !is_over() {
+            change_option(&client).boxed_local().await?;
+            sleep(CALM.lasts).await;
+        }
+        anyhow::Ok(())
     };
-    tokio::try_join!(operate, enable_index)?;
+    tokio::try_join!(operate, change_options)?;
     if plan.storage == Storage::Tiered {
         let evicted = tiering::until_evicted(&client, TOPIC, PARTITIONS).boxed_local();
         timeout(HEALED_WITHIN, evicted).await.context("no records are evicted")?;

@@ -1,15 +1,12 @@
 """Java share consumers take the records of a topic as jobs."""
 
+import json
 import time
+from urllib.request import Request, urlopen
 
 import pytest
 from confluent_kafka import Producer
-from confluent_kafka.admin import (
-    AdminClient,
-    AlterConfigOpType,
-    ConfigEntry,
-    ConfigResource,
-)
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
 from system.harness.process import LineProcess
 from system.harness.wait import TIMEOUT, wait_until
@@ -72,3 +69,27 @@ def test_a_group_starts_by_duration(cluster, stack):
     command = java_tool("consumer.ConsoleShareConsumer", cluster.kafka, *flags)
     worker = stack.enter_context(LineProcess(command))
     wait_until("the recent records", lambda: sorted(map(int, worker.lines)), [20, 30])
+
+
+@pytest.mark.quick
+def test_redriven_and_posted_jobs_have_only_inert_node_headers(cluster, stack):
+    def post(value):
+        url = f"http://{cluster.nodes[1].rest}/v1/topics/{TOPIC}/records"
+        headers = {"content-type": "application/json", "idempotency-key": value}
+        urlopen(Request(url, json.dumps({"records": [{"value": value}]}).encode(), headers)).close()
+
+    cluster.cli("topic", "create", TOPIC)
+    post("redriven")
+    reject = "echo $OTTLA_JOB_HEADERS; exit 65"
+    headers = json.loads(cluster.cli("queue", "work", TOPIC, "--max=1", "--", "sh", "-c", reject))
+    assert list(headers) == ["ottla-generated-job-id"]
+    wait_until("the redrive", lambda: cluster.cli.json("queue", "redrive", TOPIC)["sent"], 1)
+    cluster.cli("topic", "delete-records", TOPIC, "--partition=0", "--before=1")
+    flags = ["--topic", TOPIC, "--group", TOPIC, "--formatter-property", "print.headers=true"]
+    command = java_tool("consumer.ConsoleShareConsumer", cluster.kafka, *flags)
+    worker = stack.enter_context(LineProcess(command))
+    assert worker.next().endswith(",ottla-replayed-in:\tredriven")
+    post("new")
+    assert worker.next().startswith("ottla-generated-job-id:new#")
+    wait_until("the acceptance", lambda: cluster.cli.json("queue", "describe", TOPIC)["working"], 0)
+    assert len(worker.lines) == 2

@@ -4,13 +4,7 @@ import zlib
 
 import ottla
 import pytest
-from confluent_kafka import (
-    Consumer,
-    KafkaError,
-    KafkaException,
-    Producer,
-    TopicPartition,
-)
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from kafka import KafkaProducer
 from kafka.errors import InvalidRecordError
 
@@ -104,3 +98,20 @@ def test_a_consumer_sees_ordinary_records(dev, client, topic, stack):
         (it.offset(), it.key(), it.value(), it.headers()) for it in consumer.consume(3, TIMEOUT)
     ]
     assert found == [(0, b"a", b"1", [("h", b"v")]), (1, b"a", b"2", None), (2, b"a", None, None)]
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize(
+    ("options", "name"), [({}, "crc32"), ({"partitioner": "fnv1a"}, "fnv1a"), (MURMUR2, "murmur2")]
+)
+def test_an_existing_topic_keeps_its_partitioner(dev, connect, client, options, name):
+    client.create_topic(name, partitions=6, config={"retention.ms": -1})
+    producer, keys = connect(options), client.keys(name)
+    produce(producer, name, KEYS)
+    dev.cli("topic", "alter", name, "--config=key.index=true")
+    assert client.describe_topic(name).topic.partitioner == name
+    assert not any(error for error, _ in produce(producer, name, KEYS))
+    for key in KEYS:
+        keys.update(key, lambda _: [ottla.ProducerRecord("")])
+        client.send(name, "", key=key)
+        assert len(list(keys.history(key))) == 4

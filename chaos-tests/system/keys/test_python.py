@@ -178,7 +178,7 @@ def test_an_update_forgets_deleted_records(dev, topic, keys):
             dev.cli("topic", "delete-records", topic, "--partition", partition, "--before=2")
         return records(state)
 
-    keys.update_from_history("a", [], apply, decide)
+    keys.update_from_history("a", [], apply, decide, allow_incomplete=True)
     assert values(keys.history("a")) == [[]]
 
 
@@ -323,3 +323,23 @@ def test_competing_writers_survive_a_leader_kill(stack, intercept):
     with ThreadPoolExecutor(4) as pool:
         acknowledged = sorted(pool.map(write, range(100)))
     assert [(it.json(), it.offset) for it in keys.history("a")] == list(enumerate(acknowledged))
+
+
+@pytest.mark.quick
+def test_an_incomplete_history_needs_a_snapshot_or_consent(dev, topic, keys, caplog):
+    partition, seen = keys.append(records(100, -90, 50)).partition, []
+    dev.cli("topic", "delete-records", topic, "--partition", partition, "--before=2")
+
+    def fold(initial, **options):
+        keys.update_from_history("a", initial, add, lambda it: seen.append(it) or [], **options)
+
+    for version in None, 0, 3:
+        with pytest.raises(ottla.OffsetOutOfRangeError):
+            fold(0, snapshot_version=version)
+    fold(10, snapshot_version=1)
+    fold(0, allow_incomplete=True)
+    assert seen == [60, 50]
+    assert values(keys.history("a")) == [50]
+    assert "below offset 2" in caplog.text
+    with pytest.raises(ottla.OffsetOutOfRangeError):
+        next(keys.history("a", allow_incomplete=False))

@@ -1,7 +1,9 @@
 """The REST routes for keys."""
 
 from concurrent.futures import ThreadPoolExecutor
+from urllib.error import HTTPError
 from urllib.parse import quote
+from urllib.request import Request, urlopen
 
 import ottla
 import pytest
@@ -97,8 +99,8 @@ def test_a_retry_returns_its_first_result(rest):
         results.append(write())
         assert results[-1].body["offset"] == offset
         assert [retry() for retry in writes[: offset + 1]] == results
-    for body, id in (VALUE, "other"), ({"value": "other"}, "change"):
-        assert conflicting_version(rest("PUT", "a", body, if_match='"0"', idempotency_key=id)) == 2
+    assert conflicting_version(rest("PUT", "a", VALUE, if_match='"0"', idempotency_key="new")) == 2
+    assert rest("PUT", "a", {"value": "2"}, if_match='"0"', idempotency_key="change").status == 422
 
 
 def test_compaction_makes_the_conflict_of_a_retry_indefinite(dev, client):
@@ -113,6 +115,7 @@ def test_deleted_records_make_the_conflict_of_a_retry_indefinite(dev, rest, topi
     partition = rest("PUT", "a", VALUE, if_none_match="*", idempotency_key="id").body["partition"]
     rest("PUT", "a", VALUE)
     dev.cli("topic", "delete-records", topic, "--partition", partition, "--before=1")
+    assert [rest("GET", f"a/history?from={it}").body["complete"] for it in (0, 1)] == [False, True]
     response = rest("PUT", "a", VALUE, if_none_match="*", idempotency_key="id")
     assert (response.status, response.body["error"]["indefinite"]) == (412, True)
 
@@ -128,7 +131,8 @@ def test_history_is_paged(rest, client, topic):
                 return
             start = f"&from={page['next']}"
 
-    assert rest("GET", "a/history") == (200, None, {"version": None, "records": [], "next": None})
+    empty = {"version": None, "records": [], "next": None, "complete": True, "cleaned_offset": 0}
+    assert rest("GET", "a/history") == (200, None, empty)
     client.keys(topic).append([ottla.ProducerRecord("", key="a")] * 101)
     offsets = list(range(101))
     assert list(pages("")) == [offsets[:100], [100]]
@@ -139,7 +143,7 @@ def test_history_is_paged(rest, client, topic):
 
 
 def test_a_key_is_any_bytes(rest, client, topic):
-    for key in b"a/b", b"a/history", b"history", b"a%2Fb", b"a+b c?#", "é".encode(), b"\xff\0":
+    for key in (b"a/b", b"a/history", b"history", b"a%2Fb", b"a+b c?#", "é".encode(), b"\xff\0"):
         path = quote(key, safe="+")
         assert rest("PUT", path, {"value": {"base64": "/w=="}}, if_none_match="*").status == 200
         assert client.keys(topic).get(key).value == b"\xff"
@@ -159,9 +163,10 @@ def test_invalid_requests_write_nothing(rest, client, topic):
     ):
         assert failure(rest("PUT", "a", body)) == invalid, body
     for headers in (
-        *({"if_match": it} for it in ("", "0", "*", 'W/"0"', '"0", "1"', '"-1"', '"0@x"')),
-        {"if_none_match": '"0"'},
-        {"if_none_match": "*", "if_match": '"0"'},
+        *({"if_match": it} for it in ("", "0", '"0', '"0" "1"')),
+        {"if_none_match": "0"},
+        {"if_unmodified_since": "Sat, 02 Jan 2027 00:00:00 GMT"},
+        {"if_match": "*", "idempotency_key": "inexact"},
         {"idempotency_key": "unconditional"},
         *({"if_none_match": "*", "idempotency_key": it} for it in ("", "x" * 1025)),
     ):
@@ -181,5 +186,47 @@ def test_the_topic_must_exist_and_have_an_index(dev, client):
         ("unindexed", (400, "INVALID_CONFIG")),
     ):
         rest = RestClient([it.rest for it in dev.nodes.values()], topic)
-        for request in ("PUT", "a", VALUE), ("DELETE", "a"), ("GET", "a"), ("GET", "a/history"):
+        for request in (("PUT", "a", VALUE), ("DELETE", "a"), ("GET", "a"), ("GET", "a/history")):
             assert failure(rest(*request)) == expected
+
+
+@pytest.mark.quick
+def test_several_records_are_appended_once_or_not_at_all(rest):
+    def append(*records, **headers):
+        return rest("POST", "a/history", {"records": records}, if_none_match="*", **headers)
+
+    first = append(VALUE, {"json": None}, idempotency_key="id")
+    assert (first.body["offset"], first.etag) == (1, rest("GET", "a").etag)
+    assert append(VALUE, {"json": None}, idempotency_key="id") == first
+    for others in ([VALUE], [VALUE, VALUE], [VALUE, {"json": None, "headers": {"type": "b"}}]):
+        assert append(*others, idempotency_key="id").status == 422
+    assert conflicting_version(append(VALUE, VALUE)) == 1
+    assert [append().status, append({"key": "b"}).status] == [400, 400]
+    assert [it["value"] for it in rest("GET", "a/history").body["records"]] == ["1", "null"]
+
+
+@pytest.mark.quick
+def test_conditions_follow_rfc_9110(rest):
+    assert conflicting_version(rest("PUT", "a", VALUE, if_match="*")) is None
+    old = rest("PUT", "a", VALUE).etag
+    for tags in '"abc"', '"0@x"', '"a,b", "1"', f"W/{old}":
+        assert conflicting_version(rest("PUT", "a", VALUE, if_match=tags)) == 0
+    assert conflicting_version(rest("PUT", "a", VALUE, if_none_match=old)) == 0
+    assert rest("GET", "a/history", if_none_match=old).status == 304
+    for tags in f'"7", {old}', "*":
+        assert rest("PUT", "a", VALUE, if_match=tags).status == 200
+    assert [rest("GET", it, if_match=old).status for it in ("a", "a/history")] == [412, 412]
+    assert [rest("DELETE", "a", if_match="*").status for _ in range(2)] == [200, 412]
+    creates = [rest("PUT", "a?recreate=true", VALUE, if_none_match="*") for _ in range(2)]
+    assert [it.status for it in creates] == [200, 412]
+    assert rest("GET", "a?version=0").status == 400
+    assert rest("GET", "YQ?encoding=base64url") == rest("GET", "a")
+
+
+@pytest.mark.quick
+def test_a_plain_write_rejects_a_condition(dev, client, topic):
+    url = f"http://{dev.nodes[1].rest}/v1/topics/{topic}/records"
+    headers = {"content-type": "application/json", "if-match": '"999"'}
+    with pytest.raises(HTTPError, match="400"):
+        urlopen(Request(url, b'{"records": [{"key": "a"}]}', headers))
+    assert not any(client.end_offsets(topic))

@@ -1,5 +1,7 @@
 //! Conditional appends and reads by key. Random faults are in the simulation.
 
+mod combinations;
+
 use crate::plain::{ottla, succeeded};
 use crate::queues::client;
 use crate::tiering::{TIERED, files, start, until_offloaded};
@@ -144,7 +146,9 @@ async fn what_would_break_a_history_is_rejected() -> anyhow::Result<()> {
         "key.expiry.enable",
     );
     cluster.create_topic(TOPIC, 7, &INDEXED).await?;
-    for option in ["retention.bytes=1", "unclean.leader.election.enable=true"] {
+    for option in
+        ["cleanup.policy=compact", "retention.bytes=1", "unclean.leader.election.enable=true"]
+    {
         assert_rejected(alter(&cluster, TOPIC, option), "with key.index");
         assert_rejected(cluster.ottla(&["cluster", "config", "--set", option]), "with key.index");
     }
@@ -166,7 +170,7 @@ async fn what_would_break_a_history_is_rejected() -> anyhow::Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_existing_topic_is_checked_before_its_keys_are_served() -> anyhow::Result<()> {
     let (_dir, cluster, client) = start(3).await?;
-    cluster.create_topic(TOPIC, 2, &INDEXED[1..]).await?;
+    cluster.create_topic(TOPIC, 2, &[INDEXED[1], ("key.partitioner", "murmur2")]).await?;
     let (topic, other) = (client.keys(TOPIC), 1 - partition_for_key(b"a", 2));
     let filler = || Append::new(vec![ProducerRecord::value(vec![0; 2_000]); 200]);
     topic.append(filler().expect_end(other, 0)).await?;
@@ -182,11 +186,15 @@ async fn an_existing_topic_is_checked_before_its_keys_are_served() -> anyhow::Re
     transaction.abort().await?;
     let mut transaction = producer.begin().await?;
     producer.send_and_wait(TOPIC, record("a", "committed")).await?;
-    alter(&cluster, TOPIC, "key.index=true")?;
+    assert_rejected(alter(&cluster, TOPIC, "key.index=true"), "had a transaction");
+    alter(&cluster, TOPIC, "key.index=checking")?;
     assert_rejected(put(&topic, "a", "", None).await, "offset 200");
     wait_until("health warns", async || {
         let health = cluster.ottla(&["cluster", "health"])?.to_string();
-        ensure!(health.contains("key.index=checked"), "{health}");
+        ensure!(
+            health.contains("key.index=checked") && health.contains("cannot serve keys"),
+            "{health}"
+        );
         Ok(())
     })
     .await?;
@@ -412,5 +420,6 @@ async fn a_returning_replica_does_not_revive_a_deleted_key() -> anyhow::Result<(
     })
     .await?;
     assert_eq!(topic.get("a").await?.and_then(|it| it.value), None);
+    assert!(!topic.history("filler", HistoryOptions::default()).await?.is_complete);
     Ok(())
 }

@@ -24,7 +24,7 @@ pub(crate) async fn one_node() -> anyhow::Result<(Cluster, Client)> {
     Ok((cluster, client))
 }
 
-/// A node compresses a dead letter or a redriven job that would not fit otherwise.
+/// A node compresses a dead letter that would not fit otherwise.
 pub(crate) fn incompressible(bytes: usize) -> Vec<u8> {
     rand::random_iter().take(bytes).collect()
 }
@@ -113,7 +113,7 @@ async fn redrive_writes_only_to_the_topics_of_its_queue() -> anyhow::Result<()> 
     assert_eq!(operate(&cluster.bootstrap(), &["queue", "redrive", JOBS])?["sent"], 2);
     operate(&cluster.bootstrap(), &["queue", "set", JOBS, "--dead-letters", "failed"])?;
     assert_eq!(operate(&cluster.bootstrap(), &["queue", "redrive", JOBS])?["sent"], 1);
-    for (topic, end) in [(JOBS, 4), ("payments", 0)] {
+    for (topic, end) in [(JOBS, 1), ("payments", 0)] {
         assert_eq!(offset_of(&cluster, 1, topic, v1::OffsetPosition::Latest).await?, end);
     }
     Ok(())

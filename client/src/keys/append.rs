@@ -1,8 +1,9 @@
 //! Conditional appends.
 
 use super::KeyedTopic;
-use crate::{ClientError, Conflict, ProducerRecord, partition_for_key};
+use crate::{ClientError, Conflict, ProducerRecord};
 use bytes::Bytes;
+use ottla_proto::Partitioner;
 use ottla_proto::v1;
 
 /// Records for one partition, and the conditions under which all of them are written.
@@ -127,14 +128,14 @@ fn is_overtaken(request: &v1::AppendRequest, error: &ClientError) -> bool {
 }
 
 /// Returns the partition whose leader gets the request.
-fn route(request: &mut v1::AppendRequest, count: u32) -> u32 {
+fn route(request: &mut v1::AppendRequest, (count, partitioner): (u32, Partitioner)) -> u32 {
     let written = request.records.iter().filter_map(|it| it.key.as_ref());
     let mut partitions = request
         .conditions
         .iter()
         .map(|it| &it.key)
         .chain(written)
-        .map(|key| partition_for_key(key, count));
+        .map(|key| partitioner.partition(key, count));
     let first = request.partition.or_else(|| partitions.next()).or((count == 1).then_some(0));
     // Without an index the topic may grow, and a retry must not go to another partition. The node
     // rejects an append with several.
@@ -152,7 +153,10 @@ mod tests {
     #[test]
     fn an_append_that_needs_no_index_names_its_partition() {
         let mut request = Append::new([ProducerRecord::keyed("a", "")]).into_request().unwrap();
-        assert_eq!((route(&mut request, 6), request.partition), (4, Some(4)));
+        assert_eq!(
+            (route(&mut request, (6, Partitioner::Murmur2)), request.partition),
+            (4, Some(4))
+        );
     }
 
     #[test]

@@ -7,6 +7,7 @@ mod update;
 
 pub use append::{Append, Appended};
 pub use read::{HistoryOptions, KeyPage};
+pub use update::FoldOptions;
 
 use crate::{Client, ClientError};
 use bytes::Bytes;
@@ -61,7 +62,7 @@ impl Client {
 
 impl KeyedTopic {
     /// If the count is stale, a request reaches the wrong node, which forwards it.
-    async fn partitions(&self) -> Result<u32, ClientError> {
+    async fn partitions(&self) -> Result<(u32, ottla_proto::Partitioner), ClientError> {
         let shape = match self.client.metadata().topic(&self.name) {
             Some(shape) => shape,
             None => Box::pin(self.client.topic_shape(&self.name)).await?,
@@ -69,7 +70,7 @@ impl KeyedTopic {
         if self.id.get().is_none() {
             self.client.follow(&self.name);
         }
-        Ok(shape.partitions)
+        Ok((shape.partitions, shape.partitioner))
     }
 
     fn topic_id(&self) -> Bytes {

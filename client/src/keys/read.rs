@@ -3,7 +3,7 @@
 use super::KeyedTopic;
 use crate::channel::Connection;
 use crate::client::with_timeout;
-use crate::{ClientError, Record, RecordHeader, partition_for_key};
+use crate::{ClientError, Record, RecordHeader};
 use bytes::Bytes;
 use ottla_proto::v1;
 
@@ -36,6 +36,10 @@ pub struct KeyPage {
     pub records: Vec<Record>,
     /// The options for the next page, or `None` after the last one.
     pub next: Option<HistoryOptions>,
+    /// Records below this offset may have been deleted.
+    pub cleaned_offset: u64,
+    /// False if this page or a later one may lack deleted records.
+    pub is_complete: bool,
 }
 
 impl KeyedTopic {
@@ -60,7 +64,8 @@ impl KeyedTopic {
         options: HistoryOptions,
     ) -> Result<KeyPage, ClientError> {
         let key = key.into();
-        let route = partition_for_key(&key, self.partitions().await?);
+        let (partitions, partitioner) = self.partitions().await?;
+        let route = partitioner.partition(&key, partitions);
         let call = |connection: Connection, timeout| {
             let request = v1::ReadKeyRequest {
                 topic: self.name.to_string(),
@@ -87,6 +92,9 @@ impl KeyedTopic {
         Ok(KeyPage {
             partition: page.partition,
             version: page.version,
+            cleaned_offset: page.cleaned_offset,
+            is_complete: options.from.filter(|_| !options.newest_first).unwrap_or(0)
+                >= page.cleaned_offset,
             records: page.records.into_iter().map(convert).collect(),
             next: page.next_offset.map(|from| HistoryOptions { from: Some(from), ..options }),
         })

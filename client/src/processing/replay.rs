@@ -27,6 +27,11 @@ impl Origin {
         let value = |name: &str| {
             options.iter().find(|option| option.name == name).map(|option| &*option.value)
         };
+        if value("key.index").is_some_and(|it| it != "false") {
+            return Err(ClientError::InvalidArgument(format!(
+                "`{name}` has a key index, and a copy would change the history of its key: replay to another topic"
+            )));
+        }
         let deletes = value("cleanup.policy").is_none_or(|policy| policy.contains("delete"));
         // -1 means for ever, and is not parsed.
         let kept_ms = value("retention.ms").and_then(|ms| ms.parse().ok()).filter(|_| deletes);

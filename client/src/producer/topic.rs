@@ -1,6 +1,5 @@
 //! Writing to one topic: checks a record, waits for room, chooses a partition.
 
-use super::partition_for_key;
 use super::partitioner::Sticky;
 use super::queue::{Entry, PartitionQueue};
 use super::{
@@ -11,6 +10,7 @@ use crate::ClientError;
 use crate::metadata::{MetadataCache, TopicShape};
 use ottla_commitlog::format::{HEADER_LEN, NewRecord, encoded_len_of};
 use ottla_proto::ApiError;
+use ottla_proto::Partitioner;
 use ottla_proto::v1::ErrorReason;
 use parking_lot::RwLock;
 use std::pin::pin;
@@ -26,6 +26,7 @@ const RECORD_OVERHEAD_BYTES: usize = 160;
 /// What the checks of a record need to know of the topic.
 #[derive(Clone, Copy)]
 struct Shape {
+    partitioner: Partitioner,
     partitions: u32,
     /// Largest batch, in bytes.
     max_batch_bytes: usize,
@@ -40,6 +41,8 @@ pub(super) struct Topic {
     queues: RwLock<Vec<Option<Arc<PartitionQueue>>>>,
     /// Number of partitions, by the latest metadata.
     partitions: AtomicU32,
+    /// An index into [`Partitioner::ALL`].
+    partitioner: AtomicUsize,
     /// Version of that metadata.
     seen: AtomicU64,
     /// The partition for records without a key.
@@ -55,6 +58,7 @@ impl Topic {
             max_batch_bytes: AtomicUsize::new(shape.max_batch_bytes),
             queues: RwLock::default(),
             partitions: AtomicU32::new(shape.partitions),
+            partitioner: AtomicUsize::new(shape.partitioner as usize),
             seen: AtomicU64::new(0),
             // Random, so that many short-lived producers do not all begin with the same
             // partition.
@@ -71,10 +75,12 @@ impl Topic {
             && shape.partitions > 0
         {
             self.partitions.store(shape.partitions, Relaxed);
+            self.partitioner.store(shape.partitioner as usize, Relaxed);
             self.max_batch_bytes.store(shape.max_batch_bytes, Relaxed);
         }
         Shape {
             partitions: self.partitions.load(Relaxed),
+            partitioner: Partitioner::ALL[self.partitioner.load(Relaxed)],
             max_batch_bytes: self.max_batch_bytes.load(Relaxed),
         }
     }
@@ -262,9 +268,9 @@ impl TopicProducer {
         memory: OwnedSemaphorePermit,
         shape: Shape,
     ) -> Delivery {
-        let partition = record
-            .partition
-            .or_else(|| record.key.as_ref().map(|key| partition_for_key(key, shape.partitions)));
+        let partition = record.partition.or_else(|| {
+            record.key.as_ref().map(|key| shape.partitioner.partition(key, shape.partitions))
+        });
         let timestamp_ms = record.timestamp_ms.unwrap_or_else(ottla_host::wall_clock_ms);
         let ProducerRecord { key, value, headers, .. } = record;
         let record = NewRecord { key, value, headers, timestamp_ms };

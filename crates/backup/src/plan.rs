@@ -81,7 +81,8 @@ impl RestorePlan {
             !args.keep_offsets && it.options.get("key.index").is_some_and(|it| it != "false")
         }) {
             warnings.push(format!(
-                "without --keep-offsets, the keys of {} may get other versions",
+                "without --keep-offsets, the keys of {} may get other versions, and histories that \
+                 had lost records count as complete",
                 topic.name
             ));
         }

@@ -334,8 +334,13 @@ fn while_filled(topic: &TopicEntry, feature_level: u32) -> HashMap<String, Strin
 fn afterwards(topic: &TopicEntry, feature_level: u32) -> TopicChange {
     let filling =
         while_filled(topic, feature_level).into_keys().collect::<BTreeSet<_>>().into_iter();
+    let mut set = topic.options.clone();
+    // A misplaced key that the source had accepted must not fail the restore. Health reports it.
+    if let Some(value) = set.get_mut("key.index").filter(|it| it.eq_ignore_ascii_case("true")) {
+        "checking".clone_into(value);
+    }
     TopicChange {
-        set: topic.options.clone().into_iter().collect(),
+        set: set.into_iter().collect(),
         unset: filling.filter(|key| !topic.options.contains_key(key)).collect(),
         validate_only: false,
     }

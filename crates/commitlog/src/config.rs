@@ -85,12 +85,13 @@ pub struct KeySpace {
     pub partition: u32,
     /// The topic's partition count.
     pub partitions: u32,
+    pub partitioner: ottla_proto::Partitioner,
 }
 
 impl KeySpace {
     #[must_use]
     pub fn contains(self, key: &[u8]) -> bool {
-        ottla_proto::partition_for_key(key, self.partitions) == self.partition
+        self.partitioner.partition(key, self.partitions) == self.partition
     }
 }
 

@@ -37,7 +37,7 @@ pub use log::journal::{
     Checkpoint, Commit, DEFAULT_JOURNAL_BYTES, Journal, JournalOptions, JournalUsage,
 };
 #[cfg(feature = "storage")]
-pub use log::keys::{Direction, Evicted, KeyIndexStatus, KeyOffsets};
+pub use log::keys::{Direction, Evicted, KeyIndexCopy, KeyIndexPart, KeyIndexStatus, KeyOffsets};
 #[cfg(feature = "storage")]
 pub use log::{
     AppendMode, Appended, Bounds, Cleaner, Compacted, CompactionEnd, DEFAULT_KEY_MAP_BYTES, Damage,

@@ -22,6 +22,7 @@ export class KeyLookup {
   next;
   isLoading = false;
   isAbsent = false;
+  cleanedOffset = 0;
   /** The node's message while the index is not ready. */
   indexStatus = "";
 
@@ -53,7 +54,8 @@ export class KeyLookup {
       const loaded = this.records.length;
       // A page may be empty even if another follows.
       while (this.next && this.records.length === loaded) {
-        const { records, partition, topic_id, next_offset } = await this.readPage();
+        const { records, partition, topic_id, next_offset, cleaned_offset } = await this.readPage();
+        this.cleanedOffset = Math.max(this.cleanedOffset, cleaned_offset);
         for (const record of records) this.records.push({ ...record, partition });
         this.next = next_offset === undefined ? undefined : { ...this.next, topic_id, from_offset: next_offset };
       }
@@ -95,6 +97,8 @@ export class KeyLookup {
     return [
       form(lookUp, h("div", { class: "bar" }, controls)),
       h("div", { role: "status" }, this.status()),
+      this.cleanedOffset > 0 &&
+        h("p", { class: "warn" }, `The history may be incomplete: records below offset ${number(this.cleanedOffset)} were deleted.`),
       latest && [
         h("h2", {}, `Latest record: version ${number(latest.offset)}`),
         h("div", { class: "records" }, this.list.detail(latest, "latest")),

@@ -172,7 +172,7 @@ export const messages = {
   StartMovesResponse: "header:1ResponseHeader moves:2*PlannedMove needs_repeating:3b",
   Subscription: "topics:1*s pattern:2?s",
   TopicBindings: "topic:1s filters:2*RecordFilter earlier:3*EarlierBindings",
-  TopicMetadata: "name:1s topic_id:2y partitions:3*PartitionMetadata configs:4%s max_message_bytes:5u no_effect_configs:6*s restore:7TopicRestore",
+  TopicMetadata: "name:1s topic_id:2y partitions:3*PartitionMetadata configs:4%s max_message_bytes:5u no_effect_configs:6*s restore:7TopicRestore partitioner:8s",
   TopicOption: "name:1s value:2s source:3Source about:4s takes:5s no_effect:6b",
   TopicPartitions: "topic_id:1y topic:2s partitions:3*u",
   TopicRestore: "id:1s source:2s",

@@ -142,7 +142,18 @@ export function meaning(option, value) {
 const SEED = 0x9747b28c;
 
 /** Where Kafka's clients, and ours, put a key. */
-export function partitionOf(key, partitions) {
+export function partitionOf(key, partitions, partitioner) {
+  if (partitioner === "fnv1a") {
+    return Math.abs(key.reduce((state, byte) => Math.imul(state ^ byte, 0x01000193), 0x811c9dc5 | 0)) % partitions;
+  }
+  if (partitioner === "crc32") {
+    let state = -1;
+    for (const byte of key) {
+      state ^= byte;
+      for (let bit = 0; bit < 8; bit++) state = (state >>> 1) ^ (state & 1 ? 0xedb88320 : 0);
+    }
+    return (~state >>> 0) % partitions;
+  }
   const factor = 0x5bd1e995;
   const mixed = (value) => Math.imul(value, factor);
   let hash = SEED ^ key.length;

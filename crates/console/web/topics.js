@@ -148,7 +148,7 @@ export async function topic(page, name, part = "") {
   );
   const show = (content) => page.show(name, () => [nav.cloneNode(true), content()]);
   if (part === "write") {
-    return show(writeForm(page, name, partitions, takeDraft(name)));
+    return show(writeForm(page, name, partitions, takeDraft(name), answer.topic.partitioner));
   }
   if (part === "keys") {
     const { KeyLookup } = await import("./keys.js");

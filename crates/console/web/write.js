@@ -26,7 +26,7 @@ function editable(bytes) {
 }
 
 /** Returns the view of the form, filled with `record` if there is one. Unedited fields keep their bytes. */
-export function writeForm(page, topic, partitions, record) {
+export function writeForm(page, topic, partitions, record, partitioner) {
   const startsNull = { key: !record?.key, value: Boolean(record) && !record.value };
   const control = (name, bytes) => {
     const found = bytes ? editable(bytes) : "";
@@ -74,7 +74,7 @@ export function writeForm(page, topic, partitions, record) {
   /** Clients differ in how they hash keys, so an unchanged key stays in its partition. */
   const defaultPartition = (key) => {
     if (record && sameBytes(key, record.key)) return record.partition;
-    return key ? partitionOf(key, partitions.length) : Math.floor(Math.random() * partitions.length);
+    return key ? partitionOf(key, partitions.length, partitioner) : Math.floor(Math.random() * partitions.length);
   };
 
   const send = (values) =>

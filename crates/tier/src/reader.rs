@@ -130,6 +130,13 @@ impl Bucket {
                 self.corrupt(&names::object(id, entry.id, Kind::Records), "its index is short")
             );
         };
+        if max_bytes > 1 {
+            // Small blocks share a request. Ranges are aligned, so that the next read starts no other.
+            let end = (block.position + 1).next_multiple_of(BLOCK_BYTES as u64);
+            if let count @ 2.. = later.partition_point(|it| it.position < end) {
+                self.prefetch(id, entry, &index.blocks_from(offsets.start)[..=count]);
+            }
+        }
         let mut download = std::pin::pin!(self.block(id, entry, *block));
         let first = futures::poll!(download.as_mut());
         // A limit of one byte reads a single record, as queues do.

@@ -265,6 +265,7 @@ pub fn topic_metadata<'a>(
         partitions: partitions.map(|(index, one)| partition_metadata(index, one)).collect(),
         configs: topic.config.set_options().into_iter().collect(),
         max_message_bytes: topic.config.max_message_bytes,
+        partitioner: topic.config.key_partitioner.to_string(),
         restore: None,
         no_effect_configs: topic.config.options().ignored.keys().cloned().collect(),
     }

@@ -164,8 +164,15 @@ fn delete(draft: &mut Draft, name: &str) -> Result<(), ApiError> {
 }
 
 fn sync_topic(draft: &mut Draft, link: &str, topic: SourceTopic) -> Result<(), ApiError> {
-    let SourceTopic { name, source_id, partitions, configs, own_configs, new_id, placement_seed } =
-        topic;
+    let SourceTopic {
+        name,
+        source_id,
+        partitions,
+        mut configs,
+        own_configs,
+        new_id,
+        placement_seed,
+    } = topic;
     check_active(draft.image(), link)?;
     let (validate_only, assignments) = (false, Vec::new());
     let Some(local) = draft.image().topic_by_name(&name).cloned() else {
@@ -197,7 +204,13 @@ fn sync_topic(draft: &mut Draft, link: &str, topic: SourceTopic) -> Result<(), A
     }
     // The copy must follow its source, even where that rules out an index.
     let breaks_keys = partitions > local.partitions
-        || local.config.altered(&configs, &[].into()).is_ok_and(|it| it.check_key_index().is_err());
+        || local
+            .config
+            .altered(&configs, &[].into())
+            .is_ok_and(|it| it.check_key_change(&local.config).is_err());
+    if breaks_keys {
+        configs.remove(KEY_INDEX);
+    }
     let unset = breaks_keys.then(|| KEY_INDEX.to_owned()).into_iter().collect();
     let options = AlterTopicConfig { name: name.clone(), set: configs, unset, validate_only };
     topics::alter_config(draft, &options)?;

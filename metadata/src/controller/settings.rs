@@ -104,6 +104,17 @@ fn altered(before: &Settings, request: &AlterConfig) -> Result<Settings, ConfigE
             expected,
         });
     }
+    if topics.key_partitioner != Default::default() {
+        let (value, expected) = (
+            topics.key_partitioner.to_string(),
+            "murmur2: set another partitioner on each topic that needs it".to_owned(),
+        );
+        return Err(ConfigError::BadValue {
+            name: crate::records::KEY_PARTITIONER,
+            value,
+            expected,
+        });
+    }
     Ok(Settings { topics, nodes })
 }
 
@@ -140,7 +151,7 @@ fn check_topics(image: &Image, settings: &Settings) -> Result<(), ApiError> {
     let defaults = settings.topics.options().clone().into();
     for topic in image.topics.values() {
         let config = topic.config.with_defaults(&defaults);
-        if let Err(error) = config.check().and_then(|()| config.check_key_index()) {
+        if let Err(error) = config.check().and_then(|()| config.check_key_change(&topic.config)) {
             let message = format!("this default is invalid for topic `{}`: {error}", topic.name);
             return Err(ApiError::new(ErrorReason::InvalidConfig, message)
                 .with("option", error.option())

@@ -85,7 +85,7 @@ pub(super) fn alter_config(
     let config = topic.config.altered(&request.set, &request.unset).map_err(invalid_config)?;
     let key_index = topic.config.key_index.after(config.key_index, topic.partitions);
     let config = config.with_key_index(key_index);
-    check_key_index(name, &config)?;
+    check_key_index(name, &topic.config, &config)?;
     let partitions: Vec<Partition> =
         image.partitions_of(topic.id).map(|(_, partition)| Partition::clone(partition)).collect();
     if config.options().min_insync_replicas != topic.config.options().min_insync_replicas {
@@ -109,12 +109,12 @@ pub(super) fn alter_config(
     Ok(Reply::TopicConfigAltered(planned))
 }
 
-fn check_key_index(name: &str, config: &TopicConfig) -> Result<(), ApiError> {
+fn check_key_index(name: &str, old: &TopicConfig, config: &TopicConfig) -> Result<(), ApiError> {
     if config.key_index.is_enabled() && is_internal_topic(name) {
         let message = format!("`{name}` is internal, and cannot have a key index");
         return Err(ApiError::new(ErrorReason::InvalidConfig, message).with("option", KEY_INDEX));
     }
-    config.check_key_index().map_err(invalid_config)
+    config.check_key_change(old).map_err(invalid_config)
 }
 
 /// Clears the ELR after a change of `min.insync.replicas`, which changes what could be
@@ -195,7 +195,7 @@ pub fn plan_topic(image: &Image, request: &CreateTopic) -> Result<PlannedTopic, 
     } else {
         config.with_key_index(KeyIndex::On)
     };
-    check_key_index(&request.name, &config)?;
+    check_key_index(&request.name, &none, &config)?;
     let (id, name) = (request.topic_id, request.name.clone());
     let topic =
         Topic { id, name, partitions, config, memory_until: MetadataOffset(0), renamed: None };

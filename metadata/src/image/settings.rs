@@ -38,6 +38,12 @@ impl Settings {
 }
 
 impl Topic {
+    /// The partition in which a key belongs.
+    #[must_use]
+    pub fn partition_for_key(&self, key: &[u8]) -> u32 {
+        self.config.key_partitioner.partition(key, self.partitions)
+    }
+
     /// The topic with other options. `before` is the offset before the record that sets them.
     fn configured(&self, config: TopicConfig, before: MetadataOffset) -> Self {
         let was = (self.config.durability, config.durability);

@@ -81,6 +81,7 @@ fn options() -> impl Strategy<Value = TopicConfig> {
             deletion_protection: None,
             key_expiry_enable: None,
             key_index: None,
+            key_partitioner: None,
             local_retention_bytes: None,
             local_retention_ms: None,
             remote_log_copy_disable: words.3,

@@ -104,6 +104,10 @@ impl FeatureLevel {
     /// `auto_create_topics` is dynamic, and there are quotas for the default user and a user's client id.
     pub const KAFKA_PARITY: Self = Self(7);
 
+    /// From this level on, a redrive reopens jobs, topics name their partitioner, and replicas copy
+    /// key indexes.
+    pub const KEYS_WITH_QUEUES: Self = Self(7);
+
     /// The newest level that this release supports.
     #[expect(clippy::cast_possible_truncation, reason = "a handful")]
     pub const NEWEST: Self = Self(NEWEST_VERSIONS.len() as u16);

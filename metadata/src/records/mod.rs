@@ -47,12 +47,12 @@ pub use broker::{
 };
 pub use config::{
     CleanupPolicy, ClientQuotas, CompressionType, ConfigError, DEFAULT_PARTITIONS, Durability,
-    IgnoredOption, KEY_INDEX, KEY_OPTIONS, KeyIndex, LogFilter, MAX_MAX_MESSAGE_BYTES,
-    MAX_NODE_MEMORY_BYTES, MAX_NODE_MS, MAX_PARTITIONS_PER_TOPIC, MAX_SEGMENT_BYTES,
-    MIN_MAX_MESSAGE_BYTES, MIN_SEGMENT_BYTES, NodeDefault, NodeOption, NodeOptions, NodeValue,
-    OPTION_NAMES, OptionEntry, OptionInfo, Quota, Ratio, TimestampType, TopicConfig, TopicOptions,
-    TopicSource, UNLIMITED, enables_tiering, ignored_option, is_discardable, is_kafka_option,
-    node_option, node_options, topic_option, topic_options,
+    IgnoredOption, KEY_INDEX, KEY_OPTIONS, KEY_PARTITIONER, KeyIndex, LogFilter,
+    MAX_MAX_MESSAGE_BYTES, MAX_NODE_MEMORY_BYTES, MAX_NODE_MS, MAX_PARTITIONS_PER_TOPIC,
+    MAX_SEGMENT_BYTES, MIN_MAX_MESSAGE_BYTES, MIN_SEGMENT_BYTES, NodeDefault, NodeOption,
+    NodeOptions, NodeValue, OPTION_NAMES, OptionEntry, OptionInfo, Quota, Ratio, TimestampType,
+    TopicConfig, TopicOptions, TopicSource, UNLIMITED, enables_tiering, ignored_option,
+    is_discardable, is_kafka_option, node_option, node_options, topic_option, topic_options,
 };
 pub use deleted::{
     DeletedPartition, DeletedTopic, DeletedTopicChanged, DeletionState, MarkersChanged,
@@ -159,6 +159,9 @@ const LOSS_TRACKING_VERSION: u8 = 15;
 
 /// First version with targets for the planner, and with the reasons of its moves.
 const AUTOPILOT_VERSION: u8 = 15;
+
+/// Adds the topic option `key.partitioner`.
+const PARTITIONER_VERSION: u8 = 15;
 
 /// One record of the metadata log.
 ///
@@ -310,6 +313,7 @@ impl MetadataRecord {
                     Some(ReassignmentChange::UnderWay(Reassignment { reason: Some(_), .. })),
                 ..
             }) => AUTOPILOT_VERSION,
+            _ if options.is_some_and(|it| it.key_partitioner.is_some()) => PARTITIONER_VERSION,
             Self::DeletedTopicChanged(_) => SAFE_RECOVERY_VERSION,
             Self::TopicCreated(record) if record.renamed.is_some() => SAFE_RECOVERY_VERSION,
             _ if options.is_some_and(|it| {

@@ -2883,6 +2883,39 @@ pub struct RecordHash {
     #[prost(fixed64, optional, tag = "3")]
     pub value: ::core::option::Option<u64>,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadKeyIndexRequest {
+    #[prost(string, tag = "1")]
+    pub cluster_id: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub partition: ::core::option::Option<PartitionKey>,
+    /// The replica must know the same epoch.
+    #[prost(uint32, tag = "3")]
+    pub leader_epoch: u32,
+    /// Requests the entries below this offset from an in-sync replica. Absent: only the progress.
+    #[prost(uint64, optional, tag = "4")]
+    pub until: ::core::option::Option<u64>,
+    /// From the previous response.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub cursor: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadKeyIndexResponse {
+    /// The index covers the log up to this offset. Absent: it is not usable.
+    #[prost(uint64, optional, tag = "1")]
+    pub indexed_to: ::core::option::Option<u64>,
+    /// It has repeatedly failed to advance.
+    #[prost(bool, tag = "2")]
+    pub is_failing: bool,
+    /// As in the files of the index.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub coverage: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "4")]
+    pub entries: ::prost::bytes::Bytes,
+    /// Empty after the last entries.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub cursor: ::prost::bytes::Bytes,
+}
 /// Generated client implementations.
 pub mod replication_service_client {
     #![allow(
@@ -3043,6 +3076,17 @@ pub mod replication_service_client {
             let path = "/ottla.internal.v1.ReplicationService/HashRecords";
             crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
+        /// Reads the key index of a replica. From feature level 7.
+        pub async fn read_key_index(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadKeyIndexRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadKeyIndexResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.internal.v1.ReplicationService/ReadKeyIndex";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
     }
 }
 /// Generated server implementations.
@@ -3093,6 +3137,14 @@ pub mod replication_service_server {
             request: tonic::Request<super::HashRecordsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::HashRecordsResponse>,
+            tonic::Status,
+        >;
+        /// Reads the key index of a replica. From feature level 7.
+        async fn read_key_index(
+            &self,
+            request: tonic::Request<super::ReadKeyIndexRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadKeyIndexResponse>,
             tonic::Status,
         >;
     }
@@ -3248,6 +3300,13 @@ pub mod replication_service_server {
                     };
                     crate::unary::serve(config, req, &self.inner, |it, req| it.hash_records(req))
                 }
+                "/ottla.internal.v1.ReplicationService/ReadKeyIndex" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.read_key_index(req))
+                }
                 _ => {
                     Box::pin(async move {
                         let mut response = http::Response::new(
@@ -3390,6 +3449,17 @@ pub struct ShareQueueValue {
     /// The queue accounts for the partition's losses up to this leader epoch. From feature level 7.
     #[prost(uint32, tag = "16")]
     pub loss_epoch: u32,
+    /// From feature level 7.
+    #[prost(message, repeated, tag = "17")]
+    pub redrives: ::prost::alloc::vec::Vec<RedriveSequence>,
+}
+/// The sequence number that the next redrive from a dead-letter partition must have.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RedriveSequence {
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<SharePartitionKey>,
+    #[prost(uint64, tag = "2")]
+    pub next: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareBindingsValue {
@@ -3464,6 +3534,9 @@ pub struct OpenJob {
     pub lease_ms: u32,
     #[prost(uint64, tag = "13")]
     pub leased_until_ms: u64,
+    /// From feature level 7, without the topic's name.
+    #[prost(message, optional, tag = "14")]
+    pub letter: ::core::option::Option<super::super::v1::DeadLetterRef>,
 }
 /// The id of a job, to know one that is sent again.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3573,7 +3646,7 @@ pub struct ShareRequest {
     pub user: ::core::option::Option<ShareUser>,
     #[prost(
         oneof = "share_request::Request",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 13, 14, 15, 16, 17, 18, 22"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 13, 14, 15, 16, 17, 18, 22, 23"
     )]
     pub request: ::core::option::Option<share_request::Request>,
 }
@@ -3614,6 +3687,8 @@ pub mod share_request {
         Restore(super::super::super::v1::RestoreShareGroupRequest),
         #[prost(message, tag = "22")]
         Claim(super::ShareClaim),
+        #[prost(message, tag = "23")]
+        Redrive(super::ShareRedrive),
     }
 }
 /// Ties an idempotency key to the records of its first request. `group` is a hash of the key.
@@ -3621,6 +3696,19 @@ pub mod share_request {
 pub struct ShareClaim {
     #[prost(fixed64, repeated, tag = "1")]
     pub digests: ::prost::alloc::vec::Vec<u64>,
+}
+/// Reopens the job of a dead letter, unless its sequence number has been used. Returns the next one.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShareRedrive {
+    #[prost(message, optional, tag = "1")]
+    pub partition: ::core::option::Option<SharePartitionKey>,
+    #[prost(message, optional, tag = "2")]
+    pub letter: ::core::option::Option<super::super::v1::DeadLetterRef>,
+    #[prost(uint64, tag = "3")]
+    pub sequence: u64,
+    /// Without its value. Absent: nothing changes.
+    #[prost(message, optional, tag = "4")]
+    pub job: ::core::option::Option<super::super::v1::ConsumedRecord>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareBind {
@@ -3846,7 +3934,7 @@ pub struct ShareCancel {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareResponse {
-    #[prost(oneof = "share_response::Answer", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "share_response::Answer", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
     pub answer: ::core::option::Option<share_response::Answer>,
 }
 /// Nested message and enum types in `ShareResponse`.
@@ -3874,6 +3962,8 @@ pub mod share_response {
         /// False: the key belongs to other records.
         #[prost(bool, tag = "9")]
         Claimed(bool),
+        #[prost(uint64, tag = "10")]
+        NextSequence(u64),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -3894,6 +3984,8 @@ pub struct ShareLease {
     pub deliveries: u32,
     #[prost(fixed32, tag = "4")]
     pub lease_id: u32,
+    #[prost(message, optional, tag = "5")]
+    pub letter: ::core::option::Option<super::super::v1::DeadLetterRef>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareSettled {

@@ -1949,6 +1949,26 @@ pub struct ListedJob {
     /// If set, a restore derives `rank` and `expires_ms` from it.
     #[prost(message, optional, tag = "9")]
     pub timing: ::core::option::Option<JobTiming>,
+    /// Set if the job was redriven. From feature level 7.
+    #[prost(message, optional, tag = "10")]
+    pub letter: ::core::option::Option<DeadLetterRef>,
+}
+/// The dead letter that holds the record of a redriven job.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeadLetterRef {
+    /// Empty if the topic was deleted, or the caller may not describe it.
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// A restore uses the name instead.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub topic_id: ::prost::bytes::Bytes,
+    #[prost(uint32, tag = "3")]
+    pub partition: u32,
+    #[prost(uint64, tag = "4")]
+    pub offset: u64,
+    /// The timestamp of the original record.
+    #[prost(int64, tag = "5")]
+    pub timestamp_ms: i64,
 }
 /// What a job's rank and expiry follow from, given the options of its group.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2411,7 +2431,8 @@ pub mod share_group_service_client {
             let path = "/ottla.v1.ShareGroupService/CancelJobs";
             crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
-        /// Sends a group's dead letters back to the group's own topics. A call works for about a second:
+        /// Delivers a group's dead letters to it again, as jobs of its own topics. From feature level 7,
+        /// nothing is written to those topics. A call works for about a second:
         /// repeat it with the returned cursor until there is none. Progress is committed with each letter
         /// in the consumer group `<group>-redrive`, and only that group's coordinator accepts the call;
         /// other nodes return `NOT_COORDINATOR`. A failed call can be repeated without duplicates.
@@ -2530,7 +2551,8 @@ pub mod share_group_service_server {
             tonic::Response<super::CancelJobsResponse>,
             tonic::Status,
         >;
-        /// Sends a group's dead letters back to the group's own topics. A call works for about a second:
+        /// Delivers a group's dead letters to it again, as jobs of its own topics. From feature level 7,
+        /// nothing is written to those topics. A call works for about a second:
         /// repeat it with the returned cursor until there is none. Progress is committed with each letter
         /// in the consumer group `<group>-redrive`, and only that group's coordinator accepts the call;
         /// other nodes return `NOT_COORDINATOR`. A failed call can be repeated without duplicates.
@@ -5989,6 +6011,9 @@ pub struct TopicMetadata {
     /// Set while the topic is being restored.
     #[prost(message, optional, tag = "7")]
     pub restore: ::core::option::Option<TopicRestore>,
+    /// The hash that assigns keys to partitions: `murmur2`, `crc32` or `fnv1a`. Empty means `murmur2`.
+    #[prost(string, tag = "8")]
+    pub partitioner: ::prost::alloc::string::String,
 }
 /// An unfinished restore. Until it ends, clients get retriable errors for its topics.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -9413,7 +9438,8 @@ pub struct ReadKeyResponse {
     /// Milliseconds to wait before the next read from this node.
     #[prost(uint32, tag = "7")]
     pub throttle_ms: u32,
-    /// Retention, compaction or `DeleteRecords` may have removed records below this offset.
+    /// Records below this offset may be missing, for example after retention, compaction or
+    /// `DeleteRecords`. A history is complete if no page starts below its `cleaned_offset`.
     #[prost(uint64, tag = "8")]
     pub cleaned_offset: u64,
 }
@@ -9426,6 +9452,9 @@ pub struct DescribeKeyIndexRequest {
     pub topic_id: ::prost::bytes::Bytes,
     #[prost(uint32, tag = "3")]
     pub partition: u32,
+    /// Returns only `last_transaction_ms`, which needs no index.
+    #[prost(bool, tag = "4")]
+    pub transactions_only: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeKeyIndexResponse {
@@ -9437,6 +9466,9 @@ pub struct DescribeKeyIndexResponse {
     /// The last record whose key belongs in another partition, if there is one.
     #[prost(uint64, optional, tag = "3")]
     pub misplaced_offset: ::core::option::Option<u64>,
+    /// With `transactions_only`: when a transaction was last open, in milliseconds since the Unix epoch.
+    #[prost(int64, optional, tag = "4")]
+    pub last_transaction_ms: ::core::option::Option<i64>,
 }
 /// Generated client implementations.
 pub mod key_service_client {

@@ -1,5 +1,7 @@
 //! Keeps a replica's key index close to its high watermark, so that any replica can lead.
 
+pub(crate) mod peers;
+
 use crate::RemoteBatches;
 use crate::local::Context;
 use crate::local::state::batched_io::BatchedIo;
@@ -7,7 +9,7 @@ use crate::local::state::partition::{LocalPartition, Partition};
 use ottla_commitlog::{Evicted, KeyIndexStatus, Log, LogError};
 use ottla_host::BlockingLimit;
 use ottla_proto::v1::ErrorReason;
-use ottla_proto::{ApiError, Offset};
+use ottla_proto::{ApiError, LeaderEpoch, Offset};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,13 +32,27 @@ const MAX_BACKOFF: Duration = Duration::from_secs(30);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
 const DOWNLOAD_BYTES: usize = 1024 * 1024;
 
+/// How often a replica that downloads records looks for another one that has indexed them.
+const COPY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// A record is assumed to be this many times as large as its entry.
+const RECORD_TO_ENTRY_RATIO: u64 = 50;
+
+/// The end of the remote log, and its last leader epoch.
+fn uploaded(partition: &Partition) -> Option<(Offset, LeaderEpoch)> {
+    partition.remote().and_then(|it| Some((it.end, it.last_epoch?)))
+}
+
 /// The threads of a data directory's key indexes. Neither a rebuild nor a merge delays a request.
 pub(crate) struct KeyThreads {
     pub(crate) requests: BlockingLimit,
+    /// For long histories, which must leave CPUs to other requests.
+    pub(crate) histories: BlockingLimit,
     /// Several, so that lookups that miss the page cache overlap.
     pub(crate) lookups: Vec<Arc<BatchedIo>>,
     indexing: BlockingLimit,
     merging: BlockingLimit,
+    peers: peers::Peers,
 }
 
 impl Default for KeyThreads {
@@ -47,6 +63,8 @@ impl Default for KeyThreads {
             lookups: (0..threads).map(|_| Arc::default()).collect(),
             indexing: BlockingLimit::new(1),
             merging: BlockingLimit::new(1),
+            histories: BlockingLimit::new(threads / 4),
+            peers: Default::default(),
         }
     }
 }
@@ -66,12 +84,17 @@ pub(super) async fn run(context: &Context, partition: &Arc<Partition>) {
     loop {
         until_enabled(true).await;
         // Boxed, so that other partitions do not carry the size of this future.
-        let work = Box::pin(futures::future::join(indexer.follow(), indexer.merge()));
+        let work = Box::pin(futures::future::join3(
+            indexer.follow(),
+            indexer.merge(),
+            indexer.admit_followers(),
+        ));
         tokio::select! {
             biased;
             () = until_enabled(false) => {}
             _ = work => {}
         }
+        partition.index_behind_since.lock().take();
         let log = Arc::clone(indexer.log);
         drop(indexer.threads.indexing.run(move || log.remove_unused_key_index()).await);
     }
@@ -120,18 +143,60 @@ impl<'a> Indexer<'a> {
         result.map_err(|lost| self.unavailable(lost))?.map_err(|error| self.unavailable(error))
     }
 
+    /// Returns the offset of the evicted records that the index needs next, if any.
+    async fn advance(
+        &self,
+        threads: &BlockingLimit,
+        evicted: Option<Evicted>,
+    ) -> Result<Option<Offset>, ApiError> {
+        self.on(threads, |partition, log| {
+            let committed = partition.committed().unwrap_or(0);
+            log.advance_key_index(
+                &|| partition.log_start(),
+                committed,
+                uploaded(partition),
+                evicted,
+            )
+        })
+        .await
+    }
+
+    /// Indexes up to `goal`. For evicted records it copies another replica's index, unless they are
+    /// few and the bucket works.
+    async fn reach(&self, goal: Offset, has_failed: bool) -> Result<(), ApiError> {
+        let (threads, mut copy_at) = (&self.threads.indexing, Instant::now());
+        while self.covers(goal).is_none() {
+            self.partition.index_behind_since.lock().get_or_insert_with(Instant::now);
+            let (start, local_start) = (self.partition.log_start(), self.log.bounds().start);
+            if start < local_start
+                && self.covers(local_start).is_none()
+                && Instant::now() >= copy_at
+            {
+                let Some(needed) = self.advance(threads, None).await? else {
+                    copy_at = Instant::now() + INDEX_INTERVAL;
+                    continue;
+                };
+                let are_many = local_start.saturating_sub(needed)
+                    >= (local_start - start) / RECORD_TO_ENTRY_RATIO;
+                let is_copied = (are_many || has_failed) && Box::pin(self.copy()).await;
+                copy_at = Instant::now() + COPY_INTERVAL;
+                if is_copied {
+                    continue;
+                }
+            }
+            if !self.step(threads).await? && self.covers(goal).is_none() {
+                return Ok(());
+            }
+        }
+        self.partition.index_behind_since.lock().take();
+        Ok(())
+    }
+
     /// Indexes some records. Returns whether the index has changed.
     pub(crate) async fn step(&self, threads: &BlockingLimit) -> Result<bool, ApiError> {
         let (before, mut evicted) = (self.log.key_index_status(), None);
         loop {
-            let advance = |partition: &Partition, log: &Log| {
-                log.advance_key_index(
-                    &|| partition.log_start(),
-                    partition.committed().unwrap_or(0),
-                    evicted,
-                )
-            };
-            let Some(offset) = self.on(threads, advance).await? else {
+            let Some(offset) = self.advance(threads, evicted).await? else {
                 return Ok(self.log.key_index_status() != before);
             };
             evicted = Box::pin(self.download(offset)).await.map_err(|error| {
@@ -174,7 +239,7 @@ impl<'a> Indexer<'a> {
         loop {
             let goal = self.partition.committed().unwrap_or(0);
             let result = async {
-                while self.covers(goal).is_none() && self.step(&self.threads.indexing).await? {}
+                self.reach(goal, backoff > INDEX_INTERVAL).await?;
                 if self.log.needs_key_flush(flushed_at.elapsed() >= FLUSH_INTERVAL) {
                     self.on(&self.threads.indexing, |_, log| log.flush_key_index()).await?;
                     flushed_at = Instant::now();

@@ -229,7 +229,10 @@ fn settle(context: &Arc<Context>, image: &Image, id: PartitionId, start: Option<
     if let Some(known) = context.partition(id) {
         known.configure(config);
         known.set_adding(partition.adding());
-        known.set_view(view, remote);
+        let awaits_indexes = key_index.is_some()
+            && partition.leader == Some(context.node_id)
+            && image.feature_level >= FeatureLevel::KEYS_WITH_QUEUES;
+        known.set_view(view, remote, awaits_indexes);
         return;
     }
     let start = start.expect("a place was asked for each that was not here");

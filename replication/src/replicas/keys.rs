@@ -160,9 +160,11 @@ impl Replicas {
             return Ok(());
         }
         let message = format!(
-            "{topic} has a key index, and a key does not belong in partition {}: use the partitioner of \
-             Kafka's Java client (in librdkafka, partitioner=murmur2_random)",
-            space.partition
+            "{topic} has a key index, and a key does not belong in partition {}: its key.partitioner is \
+             {} (in librdkafka, partitioner={})",
+            space.partition,
+            space.partitioner,
+            space.partitioner.librdkafka_name()
         );
         let misplaced =
             places(batch, |record| record.key.as_ref().is_some_and(|key| !space.contains(key)));

@@ -13,7 +13,13 @@ export type { Filter } from "./filter.js";
 export type { DescribeShareGroupResponse } from "./generated/ottla/v1/share_service_pb.js";
 export type { DescribeTopicResponse } from "./generated/ottla/v1/topic_service_pb.js";
 export type { Appended, AppendOptions, Key, NewRecord, Version } from "./keys/append.js";
-export type { Decide, HistoryOptions, KeyedTopic, Reducer } from "./keys/keyed-topic.js";
+export type {
+  Decide,
+  FoldOptions,
+  HistoryOptions,
+  KeyedTopic,
+  Reducer,
+} from "./keys/keyed-topic.js";
 export type { Logger } from "./logger.js";
 export { partitionForKey } from "./producer/partitioner.js";
 export type { Producer, ProducerOptions } from "./producer/producer.js";

@@ -190,6 +190,7 @@ test("a client reads the environment when it is created, and reports its version
   const producer = client.producer();
   process.env.OTTLA_BOOTSTRAP = "not an address";
   await producer.send("t", "");
+  delete process.env.OTTLA_BOOTSTRAP;
   const { version } = JSON.parse(readFileSync(new URL("../package.json", import.meta.url), "utf8"));
   assert.match(cli("cluster clients"), new RegExp(`ottla-typescript.*${version}`));
 });

@@ -195,12 +195,17 @@ test("an update applies each record once, and starts over after a deletion", asy
   await keys.append(records("a", ...Array<string>(1_001).fill("1")));
   const apply = t.mock.fn(SUM.apply);
   const seen: number[] = [];
-  await keys.updateFromHistory("a", { ...SUM, apply }, async (sum) => {
-    seen.push(sum);
-    if (seen.length === 1) await keys.append(records("a", "9"));
-    if (seen.length === 2) cli("topic delete-records k --partition=0 --before=1002");
-    return [{ value: "5" }];
-  });
+  await keys.updateFromHistory(
+    "a",
+    { ...SUM, apply },
+    async (sum) => {
+      seen.push(sum);
+      if (seen.length === 1) await keys.append(records("a", "9"));
+      if (seen.length === 2) cli("topic delete-records k --partition=0 --before=1002");
+      return [{ value: "5" }];
+    },
+    { allowIncomplete: true },
+  );
   assert.deepEqual([seen, apply.mock.callCount()], [[1_001, 1_010, 0], 1_002]);
   assert.deepEqual(await texts(keys.history("a"), Infinity), ["5"]);
 });
@@ -256,4 +261,37 @@ test("competing writers lose no update when the leader dies before a response", 
   assert.equal(kill.mock.callCount(), 1);
   const expected = Array.from({ length: 60 }, (_, n) => `${n + 1}`);
   assert.deepEqual(await texts(keys.history("a"), Infinity), expected);
+});
+
+test("an incomplete history needs a snapshot or consent", async (t) => {
+  const { cli, keys, warnings } = await setupKeys(t);
+  await keys.append(records("a", "100", "-90", "50"));
+  cli("topic delete-records k --partition=0 --before=2");
+  const decide = t.mock.fn<(sum: number) => []>(() => []);
+  for (const snapshotVersion of [undefined, 0n, 3n]) {
+    const update = keys.updateFromHistory("a", SUM, decide, { snapshotVersion });
+    await assert.rejects(update, { reason: "OFFSET_OUT_OF_RANGE" });
+  }
+  await keys.updateFromHistory("a", { ...SUM, initial: () => 10 }, decide, { snapshotVersion: 1n });
+  await keys.updateFromHistory("a", SUM, decide, { allowIncomplete: true });
+  assert.deepEqual(
+    decide.mock.calls.flatMap((it) => it.arguments),
+    [60, 50],
+  );
+  assert.deepEqual(await texts(keys.history("a"), Infinity), ["50"]);
+  assert.match(warnings.join(), /below offset 2/);
+});
+
+test("writes and reads follow the topic's partitioner", async (t) => {
+  const { client } = await setup(t);
+  for (const name of ["crc32", "fnv1a"]) {
+    await client.createTopic(name, {
+      partitions: 7,
+      config: { ...config, "key.partitioner": name },
+    });
+    for (const key of ["", "a", "é", "order-17", "order-18"]) {
+      await client.send(name, key, { key });
+      assert.equal((await client.keys(name).get(key))?.text(), key);
+    }
+  }
 });

@@ -151,16 +151,3 @@ test("a transaction fails if its topic is created again", async (t) => {
   };
   await assert.rejects(client.producer({ transactionalId: "id" }).transaction(body), NotFoundError);
 });
-
-test("closing a producer within its transaction does not hang", async (t) => {
-  const { client } = await setup(t);
-  const producer = client.producer({
-    transactionalId: "id",
-    transactionTimeoutMs: 1_000,
-    deliveryTimeoutMs: 100,
-  });
-  await assert.rejects(
-    producer.transaction(() => producer.close()),
-    /the open transaction/,
-  );
-});

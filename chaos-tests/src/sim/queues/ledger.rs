@@ -51,7 +51,7 @@ fn is_routed((queue, number): JobId) -> bool {
 pub(super) struct Ledger {
     /// The jobs whose write was acknowledged.
     sent: BTreeSet<u64>,
-    /// By job, and whether it is the redriven copy.
+    /// By job, and whether it was redriven.
     delivered: BTreeMap<(JobId, bool), Delivered>,
 }
 

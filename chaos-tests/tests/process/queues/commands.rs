@@ -89,7 +89,7 @@ async fn a_restored_queue_has_exactly_its_unfinished_jobs() -> anyhow::Result<()
         send(&client, job(name)).await?;
     }
     let mut jobs = client.queue(JOBS).open();
-    for expected in ["leased", "redriven", "dead", "new"] {
+    for expected in ["dead", "redriven", "leased", "new"] {
         let job = next(&mut jobs).await?;
         assert_eq!((&*job.value_str(), job.deliveries), (expected, 1));
         job.accept().await?;
@@ -104,6 +104,11 @@ const HANGS: [&str; 4] = ["--", "sh", "-c", "echo; sleep 100 & wait"];
 
 #[tokio::test]
 async fn a_stopping_worker_keeps_no_new_job_and_leaves_no_process() -> anyhow::Result<()> {
+    Box::pin(stop_worker(Signal::SIGTERM)).await?;
+    Box::pin(stop_worker(Signal::SIGKILL)).await
+}
+
+async fn stop_worker(second_signal: Signal) -> anyhow::Result<()> {
     let (cluster, client) = one_node().await?;
     send(&client, ProducerRecord::value("hangs")).await?;
     let mut worker = tokio::process::Command::new(binary()?)
@@ -130,7 +135,7 @@ async fn a_stopping_worker_keeps_no_new_job_and_leaves_no_process() -> anyhow::R
         assert_eq!(job.deliveries, 1);
         job.accept().await?;
     }
-    kill(pid, Signal::SIGTERM)?;
+    kill(pid, second_signal)?;
     tokio::time::timeout(PATIENCE, output.read_to_end(&mut Vec::new())).await??;
     Ok(())
 }

@@ -2,7 +2,6 @@
 
 use super::client;
 use super::workers::WorkStream;
-use crate::plain::ottla;
 use crate::queue_edges::{JOBS, incompressible, next, one_node, send, until_dead_letters};
 use anyhow::Context as _;
 use ottla_chaos::process::{Cluster, wait_until};
@@ -125,7 +124,7 @@ async fn an_unwritable_letter_blocks_no_key_and_keeps_its_cause() -> anyhow::Res
 }
 
 #[tokio::test]
-async fn a_redrive_skips_a_letter_that_does_not_fit_and_retries_it_later() -> anyhow::Result<()> {
+async fn a_redrive_delivers_a_job_that_no_longer_fits_its_topic() -> anyhow::Result<()> {
     let (cluster, client) = one_node().await?;
     let mut jobs = client.work_queue(JOBS).open();
     for (value, count) in [(incompressible(3_000), 1), ("small".into(), 2)] {
@@ -134,14 +133,7 @@ async fn a_redrive_skips_a_letter_that_does_not_fit_and_retries_it_later() -> an
         until_dead_letters(&client, count).await?;
     }
     cluster.ottla(&["topic", "alter", JOBS, "--config", "max.message.bytes=2000"])?;
-    let output = ottla(&cluster, &["queue", "redrive", JOBS], b"")?;
-    let error = String::from_utf8(output.stderr)?;
-    assert!(!output.status.success() && error.contains("1 dead letter skipped"), "{error}");
-    let small = next(&mut jobs).await?;
-    assert_eq!(small.value_str(), "small");
-    small.accept().await?;
-    cluster.ottla(&["topic", "alter", JOBS, "--config", "max.message.bytes=10000"])?;
-    for sent in [1, 0] {
+    for sent in [2, 0] {
         assert_eq!(cluster.ottla(&["queue", "redrive", JOBS])?["sent"], sent);
     }
     assert_eq!(next(&mut jobs).await?.value.as_ref().map(bytes::Bytes::len), Some(3_000));

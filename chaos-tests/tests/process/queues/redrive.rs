@@ -44,9 +44,8 @@ async fn many_letters_return_once_to_the_partitions_of_their_keys() -> anyhow::R
     producer.flush().await;
     assert_eq!(redrive(&client, &producer, JOBS, DEAD, "").await?, LETTERS);
     assert_eq!(redrive(&client, &producer, JOBS, DEAD, "").await?, 0);
-    for (partition, expected) in (0..).zip(expected) {
-        assert_eq!(client.offset_of(JOBS, partition, StartPosition::End).await?, expected);
-    }
+    let queues = client.admin().describe_share_group(JOBS).await?.partitions;
+    assert_eq!(Vec::from_iter(queues.iter().map(|it| it.ready)), expected);
     Ok(())
 }
 
@@ -121,6 +120,6 @@ async fn no_letter_is_sent_if_its_progress_cannot_be_stored() -> anyhow::Result<
     let cause = "x".repeat(5_000);
     write_letters(&client, &[&cause]).await?;
     assert!(redrive(&client, &client.producer(), JOBS, DEAD, &cause).await.is_err());
-    assert_eq!(client.offset_of(JOBS, 0, StartPosition::End).await?, 0);
+    assert_eq!(client.admin().describe_share_group(JOBS).await?.partitions[0].ready, 0);
     Ok(())
 }

@@ -8,8 +8,8 @@ use crate::{Broker, Topic};
 use ottla_metadata::controller::Precondition;
 use ottla_metadata::image::Image;
 use ottla_metadata::records::{
-    ConfigResource, FeatureLevel, KEY_OPTIONS, OptionEntry, TopicSource, is_discardable,
-    is_kafka_option,
+    ConfigResource, FeatureLevel, KEY_OPTIONS, KEY_PARTITIONER, OptionEntry, TopicSource,
+    is_discardable, is_kafka_option,
 };
 use ottla_proto::v1::{self, ConfigSource, ErrorReason};
 use ottla_proto::{ApiError, NodeId};
@@ -65,7 +65,7 @@ impl Operation for v1::AlterTopicConfigRequest {
     type Response = v1::AlterTopicConfigResponse;
 
     async fn execute(mut self, call: Call<'_>) -> Result<Self::Response, ApiError> {
-        Box::pin(crate::log::keys::placement::check_sample(call.broker, &self)).await?;
+        Box::pin(crate::log::keys::enable::prepare(call.broker, &mut self)).await?;
         call.broker.check_tiering(&self.set)?;
         discard_unstorable(call, &mut self.set, &mut self.unset).await?;
         call.broker.metadata.administer(self, call.deadline).await
@@ -98,20 +98,23 @@ pub(super) async fn discard_unstorable(
     Ok(())
 }
 
-/// The switches of feature level 6, which Kafka does not have.
-fn is_own_switch(name: &str) -> bool {
+/// The options from feature level 6 on that Kafka does not have.
+fn is_own_option(name: &str) -> bool {
     name == "deletion.protection" || KEY_OPTIONS.contains(&name)
 }
 
 fn is_unstorable(level: FeatureLevel, name: &str) -> bool {
-    (level < FeatureLevel::SAFE_RECOVERY && is_own_switch(name))
+    (level < FeatureLevel::SAFE_RECOVERY && is_own_option(name))
+        || (level < FeatureLevel::KEYS_WITH_QUEUES && name == KEY_PARTITIONER)
         || (level < FeatureLevel::KAFKA_OPTIONS && is_kafka_option(name))
 }
 
 /// Tools write back every option that was described, including the defaults.
 fn discard_at(level: FeatureLevel, set: &mut HashMap<String, String>, unset: &mut Vec<String>) {
-    let has_no_effect = |name: &str, value: &str| match is_own_switch(name) {
-        true => value.eq_ignore_ascii_case("false"),
+    let has_no_effect = |name: &str, value: &str| match is_own_option(name) {
+        true => {
+            value.eq_ignore_ascii_case(if name == KEY_PARTITIONER { "murmur2" } else { "false" })
+        }
         false => is_discardable(name, value),
     };
     set.retain(|name, value| !(is_unstorable(level, name) && has_no_effect(name, value)));
@@ -154,7 +157,7 @@ impl Operation for AlterConfigs {
             .iter()
             .filter(|(name, (_, is_set))| replace && *is_set && !edits.contains_key(*name))
             // Kafka's tools do not know these options, and would remove them by accident.
-            .filter(|(name, _)| !is_own_switch(name));
+            .filter(|(name, _)| !is_own_option(name));
         let (mut set, mut unset) =
             (HashMap::new(), dropped.map(|(name, _)| name.clone()).collect::<Vec<_>>());
         for (name, edit) in edits {

@@ -273,9 +273,14 @@ impl Authorizer {
         self.check_login(principal)?;
         self.check_joined()?;
         let (action, name) = (format!("{operation} {on}"), principal.name());
+        let remedy = if operation == Operation::IdempotentWrite {
+            ": grant Write on the topic, which implies it"
+        } else {
+            ""
+        };
         let message = match principal.is_anonymous() {
-            true => format!("anonymous clients may not {action}"),
-            false => format!("user `{name}` may not {action}"),
+            true => format!("anonymous clients may not {action}{remedy}"),
+            false => format!("user `{name}` may not {action}{remedy}"),
         };
         let error = ApiError::new(ErrorReason::AccessDenied, message)
             .with("user", name)

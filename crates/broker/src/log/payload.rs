@@ -92,6 +92,16 @@ pub(super) fn encode(
     format::encode_batch(&records, options).map_err(format_error)
 }
 
+/// Encodes a record as a consumer would fetch it.
+pub(crate) fn encode_at_offset(record: v1::ConsumedRecord) -> Result<BytesMut, ApiError> {
+    let v1::ConsumedRecord { offset, timestamp_ms, key, value, headers, .. } = record;
+    let records = vec![v1::Record { key, value, headers, timestamp_ms: None }];
+    let mut batch = encode(v1::RecordSet { records }, &BatchOptions::default(), timestamp_ms)?;
+    // A batch starts with its base offset, which the CRC does not cover.
+    batch[..size_of::<u64>()].copy_from_slice(&offset.to_be_bytes());
+    Ok(batch)
+}
+
 fn header(header: v1::Header) -> RecordHeader {
     RecordHeader { name: header.name, value: header.value }
 }

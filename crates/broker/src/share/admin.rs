@@ -16,6 +16,7 @@ use ottla_coordinator::share::{
 use ottla_coordinator::{Coordinator as _, Request};
 use ottla_metadata::controller::check_topic_name;
 use ottla_proto::internal::v1::{self as internal, ShareUser};
+use ottla_proto::redrive::SPARE_OFFSETS;
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, Offset, PartitionId, url_origin};
 use std::collections::BTreeSet;
@@ -238,7 +239,7 @@ impl Operation for v1::CancelJobsRequest {
                     .await?
                     .high_watermark;
                 // A later job would be cancelled otherwise.
-                if offset >= end {
+                if (end..SPARE_OFFSETS).contains(&offset) {
                     let message =
                         format!("{topic}-{index} has no job at offset {offset}: it ends at {end}");
                     return Err(ApiError::new(R::OffsetOutOfRange, message));

@@ -1,6 +1,7 @@
 //! Leases jobs of the partitions that this node leads, and returns them as stored batches.
 
 use super::admin::send;
+use super::job::may_have_node_headers;
 use super::members::{PartitionErrors, acknowledge, authorize_read, join};
 use super::unreadable::is_unreadable;
 use super::{Acknowledgement, AcquiredRecord, Leased, MemberKey, Verdict, acknowledgement};
@@ -11,8 +12,9 @@ use crate::operation::{Call, Operation};
 use crate::quotas::Quota;
 use bytes::Bytes;
 use ottla_access::Operation::Read;
-use ottla_coordinator::share::{self, Acknowledge, Take};
+use ottla_coordinator::share::{self, Acknowledge, LetterRef, Take};
 use ottla_metadata::image::Image;
+use ottla_metadata::records::CompressionType;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, MAX_FETCH_BYTES, Offset, PartitionId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -111,8 +113,10 @@ impl Operation for AcquireBatches {
         };
         (result.served, result.lease_ms) = (Some(led), acquired.lease_ms);
         let mut by_partition: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
-        for (AcquiredRecord { partition, lease }, _) in acquired.deliveries {
+        let mut letters = BTreeMap::new();
+        for (AcquiredRecord { partition, lease }, record) in acquired.deliveries {
             by_partition.entry(partition).or_default().insert(lease.offset, lease);
+            letters.extend(record.letter().map(|it| ((partition, lease.offset), it)));
         }
         // If the permission ended during the wait, all jobs are returned and the next request fails.
         let allowed = context.reauthorize(&Permission::group(Read, &key.group));
@@ -121,10 +125,34 @@ impl Operation for AcquireBatches {
         let mut returned = Vec::new();
         for (partition, mut leases) in by_partition {
             let limit = (left, result.batches.is_empty());
-            let (batches, end) =
-                read_batches(step(), &image, partition, (&mut leases, &mut returned), limit)
-                    .await
-                    .unwrap_or_default();
+            let is_recompressed = image
+                .topics
+                .get(&partition.topic)
+                .is_some_and(|it| it.config.compression_type != CompressionType::Producer);
+            let mut stored = None;
+            if !letters.keys().any(|(id, _)| *id == partition) {
+                let read =
+                    read_batches(step(), &image, partition, (&mut leases, &mut returned), limit);
+                stored = Some(read.await.unwrap_or_default());
+            }
+            let (batches, end) = match stored {
+                Some(stored) if !may_have_node_headers(&stored.0, is_recompressed) => stored,
+                _ => {
+                    let jobs = (&mut leases, &mut returned);
+                    let built = Box::pin(build_batches(
+                        step(),
+                        (&key.group, partition),
+                        &letters,
+                        jobs,
+                        limit,
+                    ))
+                    .await;
+                    if stored.is_none() {
+                        context.quota.charge(Quota::ConsumerBytes, built.0.len());
+                    }
+                    built
+                }
+            };
             left = left.saturating_sub(batches.len());
             let unread = leases.split_off(&end).into_values();
             returned.extend(unread.map(|lease| {
@@ -182,4 +210,42 @@ async fn read_batches(
         pieces.push(read.fetched.batches);
     }
     Some((if pieces.len() == 1 { pieces.remove(0) } else { pieces.concat().into() }, end))
+}
+
+/// Like [`read_batches`], for jobs that differ from the stored records. Each gets a batch of its own.
+async fn build_batches(
+    Call { broker, context, deadline }: Call<'_>,
+    (group, partition): (&str, PartitionId),
+    letters: &BTreeMap<(PartitionId, Offset), LetterRef>,
+    (leases, returned): (&mut BTreeMap<Offset, Leased>, &mut Vec<Acknowledgement>),
+    (limit, is_first): (usize, bool),
+) -> (Bytes, Offset) {
+    let (records, mut batches, mut end) = (&broker.shares.records, Vec::new(), 0);
+    while let Some((&offset, &lease)) = leases.range(end..).next()
+        && batches.len() < limit
+        && (batches.is_empty() || !context.lacks_memory())
+        && authorize_read(context, &broker.metadata.image(), partition).is_ok()
+    {
+        let (at, acquired) = ((partition, offset), AcquiredRecord { partition, lease });
+        let Ok(read) =
+            timeout_at(deadline, records.job(group, at, letters.get(&at).copied())).await
+        else {
+            break;
+        };
+        let verdict = match read.and_then(|it| it.map(log::encode_at_offset).transpose()) {
+            Ok(Some(batch))
+                if batches.len() + batch.len() <= limit || is_first && batches.is_empty() =>
+            {
+                batches.extend_from_slice(&batch);
+                end = offset + 1;
+                continue;
+            }
+            Ok(None) => acknowledgement(acquired, Verdict::Lost),
+            Err(error) if is_unreadable(&error) => records.outages.postpone(acquired, &error),
+            _ => break,
+        };
+        leases.remove(&offset);
+        returned.push(verdict);
+    }
+    (batches.into(), end)
 }

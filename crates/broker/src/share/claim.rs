@@ -2,7 +2,7 @@
 
 use crate::operation::{Call, Operation};
 use bytes::Bytes;
-use ottla_proto::headers::JOB_ID;
+use ottla_proto::headers::{JOB_ID, is_failure_history};
 use ottla_proto::internal::v1::ShareClaim;
 use ottla_proto::{ApiError, v1};
 use ring::digest::{Context, SHA256};
@@ -12,6 +12,9 @@ use tokio::time::{Instant, timeout_at};
 
 /// How long a write waits for the key's coordinator. It then proceeds unchecked.
 const CLAIM_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// More than the equal records that one request can have.
+const MAX_OCCURRENCES: u64 = 1 << 16;
 
 pub struct ClaimKey {
     pub topic: String,
@@ -27,7 +30,7 @@ impl Operation for ClaimKey {
         let (mut digests, mut occurrences) = (Vec::new(), BTreeMap::new());
         for record in &mut self.records {
             // The position does not count, so that a retry can omit records that were written.
-            let content = content_digest(record);
+            let content = content_digest([&record.key, &record.value], &record.headers);
             let occurrence =
                 occurrences.entry(content).and_modify(|count| *count += 1).or_insert(0);
             let digest = content.wrapping_add(*occurrence);
@@ -50,13 +53,34 @@ impl Operation for ClaimKey {
     }
 }
 
+/// Whether [`ClaimKey`] has added the record's first header. Only then does it end in the digest.
+pub(super) fn has_generated_id(record: &v1::ConsumedRecord) -> bool {
+    let Some((id, others)) = record.headers.split_first().filter(|(it, _)| it.name == JOB_ID)
+    else {
+        return false;
+    };
+    let Some([b'#', digits @ ..]) = id.value.as_ref().and_then(|it| it.last_chunk::<17>()) else {
+        return false;
+    };
+    let claimed = str::from_utf8(digits).ok().and_then(|it| u64::from_str_radix(it, 16).ok());
+    // A redrive may have appended its marks since.
+    let unmarked =
+        others.len() - others.iter().rev().take_while(|it| is_failure_history(&it.name)).count();
+    claimed.is_some_and(|claimed| {
+        [others, &others[..unmarked]].into_iter().any(|headers| {
+            claimed.wrapping_sub(content_digest([&record.key, &record.value], headers))
+                < MAX_OCCURRENCES
+        })
+    })
+}
+
 /// A retry may have another timestamp, and another order of headers.
-fn content_digest(record: &v1::Record) -> u64 {
-    let mut headers = Vec::from_iter(&record.headers);
+fn content_digest(key_and_value: [&Option<Bytes>; 2], headers: &[v1::Header]) -> u64 {
+    let mut headers = Vec::from_iter(headers);
     headers.sort_by_key(|header| &header.name);
     let headers =
         headers.iter().flat_map(|header| [Some(&header.name[..]), header.value.as_deref()]);
-    digest([record.key.as_deref(), record.value.as_deref()].into_iter().chain(headers))
+    digest(key_and_value.into_iter().map(Option::as_deref).chain(headers))
 }
 
 fn digest<'a>(fields: impl IntoIterator<Item = Option<&'a [u8]>>) -> u64 {

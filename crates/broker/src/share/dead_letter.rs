@@ -2,6 +2,7 @@
 //! same redrive works for both.
 
 use super::JobRecords;
+use super::job::header_text;
 use crate::auth::{Permission, Principal};
 use crate::internal_topics;
 use ottla_access::Operation;
@@ -114,14 +115,15 @@ impl JobRecords {
         let (mut offsets, mut records, mut lost) = (Vec::new(), Vec::new(), Vec::new());
         let (mut bytes, mut turn) = (0, None);
         for letter in &write.batch.letters {
-            let mut record = self.one(write.partition, letter.offset).await?;
+            let read = || self.job(&write.group, (write.partition, letter.offset), letter.source);
+            let mut record = read().await?;
             if offsets.is_empty()
                 && record.as_ref().is_some_and(|it| it.encoded_len() > STANDARD_BATCH_BYTES)
             {
                 // Many queues may write letters, so a large one waits without its record.
                 drop(record);
                 turn = Some(self.large_letter.lock().await);
-                record = self.one(write.partition, letter.offset).await?;
+                record = read().await?;
             }
             let Some(record) = record else {
                 lost.push(letter.offset);
@@ -147,7 +149,7 @@ impl JobRecords {
         let written = async {
             let producer = (write.batch.producer_id, write.batch.producer_epoch);
             let index = match records.first().and_then(|it| it.key.as_ref()) {
-                Some(key) if is_indexed => ottla_proto::partition_for_key(key, topic.partitions),
+                Some(key) if is_indexed => topic.partition_for_key(key),
                 _ => write.partition.index % topic.partitions.max(1),
             };
             let payload = self.partitions.encode(records, producer, limit).await?;
@@ -211,10 +213,4 @@ fn dead_letter(
     headers.extend(failure_headers);
     // Retention uses the timestamp, so the dead letter gets the current time.
     v1::Record { key: record.key, value: record.value, headers, timestamp_ms: None }
-}
-
-/// The last header with this name, if it is text.
-pub(super) fn header_text<'a>(record: &'a v1::ConsumedRecord, name: &str) -> Option<&'a str> {
-    let header = record.headers.iter().rfind(|header| header.name == name)?;
-    str::from_utf8(header.value.as_ref()?).ok()
 }

@@ -7,6 +7,7 @@ mod claim;
 mod dead_letter;
 mod feed;
 pub(crate) mod full;
+mod job;
 mod leases;
 mod members;
 mod offsets;

@@ -1,30 +1,32 @@
-//! Sends a share group's dead letters back to its topics.
+//! Returns a share group's dead letters to it.
 //!
 //! Every read, write and commit is an operation of the caller, so its permissions and quotas apply.
 //! The commits are local, so only the coordinator of the progress group makes progress, and a
 //! replaced coordinator cannot move the progress backwards.
 //!
-//! Before a letter is written, the progress stores its producer id and epoch. A redrive that finds
-//! them repeats that write first, and the topic deduplicates it.
+//! Before a letter is sent, the progress stores what identifies the attempt. A redrive that finds
+//! that repeats the attempt first, and the queue deduplicates it.
+
+mod transfer;
 
 use super::admin::send;
-use super::dead_letter::{header_text, rejects_record};
+use super::dead_letter::rejects_record;
+use super::job::header_text;
 use super::partition_of;
 use crate::auth::Permission;
 use crate::group::{CommitOffsets, CommittedBy, Committer, FetchOffsets, offsets_partition};
-use crate::log::{Fetch, FetchParams, Format, ProduceAnywhere, Selection};
+use crate::log::{Fetch, FetchParams, Format, Selection};
 use crate::operation::{Call, Operation};
 use ottla_access::Operation::Read;
 use ottla_coordinator::group::consumer::{GroupError, MAX_OFFSET_METADATA_BYTES};
 use ottla_coordinator::share::Describe;
+use ottla_metadata::controller::unknown_topic;
 use ottla_metadata::image::Image;
 use ottla_metadata::records::FeatureLevel;
-use ottla_proto::headers::{REPLAYED_FOR, REPLAYED_IN, failure, is_failure_history, restored_name};
-use ottla_proto::redrive::{
-    InFlight, Progress, check_filter, destination, producer_id, progress_group, replay_timestamp,
-};
+use ottla_proto::headers::failure;
+use ottla_proto::redrive::{InFlight, Progress, check_filter, destination, progress_group};
 use ottla_proto::v1::{self, ErrorReason as R, fetch_response};
-use ottla_proto::{ApiError, Offset, PartitionId, partition_for_key};
+use ottla_proto::{ApiError, Offset, PartitionId};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -229,14 +231,17 @@ impl Redrive<'_> {
         progress: &mut Progress,
         letter: v1::ConsumedRecord,
     ) -> Result<(), ApiError> {
-        self.producer = match self.producer.1.checked_add(1) {
-            Some(epoch) => (self.producer.0, epoch),
-            None => (producer_id(rand::random()), 0),
-        };
-        let ((producer_id, producer_epoch), filter) = (self.producer, self.request.cause.clone());
         let topic = self.route(&letter).and_then(|name| self.image.topic_by_name(name));
-        let (offset, partitions) = (letter.offset, topic.map_or(0, |topic| topic.partitions));
-        let in_flight = InFlight { producer_id, producer_epoch, offset, partitions, filter };
+        let Some(topic) = topic.cloned() else {
+            return match self.route(&letter) {
+                Some(name) => Err(unknown_topic(name)),
+                None => Ok(()),
+            };
+        };
+        let (method, filter) =
+            (self.prepare(id, &letter, &topic).await?, self.request.cause.clone());
+        let in_flight =
+            InFlight { method, offset: letter.offset, partitions: topic.partitions, filter };
         progress.in_flight = self.stores_writes().then(|| in_flight.clone());
         self.commit(id, progress).await?;
         self.finish(id, progress, letter, in_flight).await
@@ -248,13 +253,12 @@ impl Redrive<'_> {
         id: PartitionId,
         progress: &mut Progress,
         letter: v1::ConsumedRecord,
-        InFlight { producer_id, producer_epoch, offset, partitions, filter }: InFlight,
+        InFlight { method, offset, partitions, filter }: InFlight,
     ) -> Result<(), ApiError> {
         let written = match self.route(&letter) {
-            Some(topic) => self
-                .write((topic, partitions), letter, (producer_id, producer_epoch))
-                .await
-                .map(|()| 1),
+            Some(topic) => {
+                self.transfer((id, letter), (topic, partitions), method).await.map(|()| 1)
+            }
             None => Ok(0),
         };
         let written = written.map_err(|error| {
@@ -296,48 +300,6 @@ impl Redrive<'_> {
             tracing::warn!(topic, letter.offset, "skipped a dead letter of another topic");
         }
         to
-    }
-
-    /// Writes the job of a letter, marked so that only this queue takes it.
-    async fn write(
-        &self,
-        (name, partitions): (&str, u32),
-        letter: v1::ConsumedRecord,
-        producer: (i64, i16),
-    ) -> Result<(), ApiError> {
-        let unknown = || ApiError::new(R::UnknownTopic, format!("topic {name:?} does not exist"));
-        let topic = self.image.topic_by_name(name).ok_or_else(unknown)?;
-        let retention_ms = u64::try_from(topic.config.retention_ms).ok();
-        let retention_ms = retention_ms.filter(|_| topic.config.cleanup_policy.deletes());
-        let original_ms = header_text(&letter, failure::TIMESTAMP).and_then(|ms| ms.parse().ok());
-        let timestamp_ms = original_ms.and_then(|ms| {
-            replay_timestamp(ms, retention_ms, self.call.broker.now_ms().unsigned_abs())
-        });
-        let v1::ConsumedRecord { offset, key, value, mut headers, .. } = letter;
-        headers.retain(|header| !is_failure_history(&header.name));
-        for header in &mut headers {
-            if let Some(name) = restored_name(&header.name) {
-                header.name = name.into();
-            }
-        }
-        let marks = [(REPLAYED_FOR, &*self.request.group), (REPLAYED_IN, name)];
-        headers.extend(marks.map(|(name, value)| v1::Header {
-            name: name.into(),
-            value: Some(value.to_owned().into()),
-        }));
-        // The topic may have been created or re-created since the first attempt.
-        let is_valid = (1..=topic.partitions).contains(&partitions);
-        let partitions = if is_valid { partitions } else { topic.partitions };
-        let partition = match &key {
-            Some(key) => partition_for_key(key, partitions),
-            None => (offset % u64::from(partitions)) as u32,
-        };
-        let records = vec![v1::Record { key, value, headers, timestamp_ms }];
-        let limit = topic.config.max_message_bytes as usize;
-        let payload = Some(self.call.broker.partitions.encode(records, producer, limit).await?);
-        let request =
-            v1::ProduceRequest { topic: name.to_owned(), partition, payload, ..Default::default() };
-        self.call.run(ProduceAnywhere(request)).await.map(drop)
     }
 
     /// Fails if the progress is too large to store, so that its letter is not sent.

@@ -3,6 +3,7 @@
 use super::admin::{authorize_topics, check_change, offset_ranges, send, skip_old_records};
 use super::subscription::check_filters;
 use super::{Worker, partition_of, require_level_6};
+use crate::auth::Permission;
 use crate::auth::Principal;
 use crate::operation::{Call, Operation};
 use crate::{Broker, Routing};
@@ -71,8 +72,11 @@ impl Operation for v1::ListJobsRequest {
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let image = call.broker.metadata.current_image(call.deadline).await?;
         let partition = share::partition(partition_of(&image, &self.topic, self.partition)?);
-        let listed =
+        let mut listed =
             send(call, &self.group, wire::ShareListJobs { partition, offset: self.offset }).await?;
+        let jobs = listed.jobs.iter_mut().flat_map(|page| &mut page.jobs);
+        let letters = jobs.flat_map(|job| &mut job.letter);
+        letters.filter(|it| !call.context.can_see_topic(&it.topic)).for_each(|it| it.topic.clear());
         Ok(v1::ListJobsResponse { header: call.broker.header(), ..listed })
     }
 }
@@ -88,6 +92,13 @@ impl Operation for v1::RestoreShareGroupRequest {
             topics: self.topics().cloned().collect(),
             ..Default::default()
         };
+        // A restored letter needs the permissions of a redrive.
+        for letter in self.jobs.iter().flat_map(|page| &page.jobs).flat_map(|job| &job.letter) {
+            let read = Permission::topic(ottla_access::Operation::Read, &letter.topic);
+            call.context.authorize(
+                &read.and(Permission::topic(ottla_access::Operation::Write, &self.topic)),
+            )?;
+        }
         check_change(call, &change).await?;
         let user = Some(call.context.share_user());
         send(call, &change.group, Restore { request: self, user }).await?;

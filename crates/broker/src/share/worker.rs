@@ -2,6 +2,7 @@
 
 mod membership;
 
+use super::job::disable_node_headers;
 use super::leases::KnownLeases;
 use super::subscription;
 use super::unreadable::is_unreadable;
@@ -15,7 +16,9 @@ use crate::quotas::Quota;
 use crate::{Broker, RequestContext, Routing};
 use futures::stream::{FuturesOrdered, TryStreamExt as _};
 use ottla_access::Operation::Read;
-use ottla_coordinator::share::{self, Acknowledge, Acquired, Delivery, ShareCoordinator, Take};
+use ottla_coordinator::share::{
+    self, Acknowledge, Acquired, Delivery, JobRecord, LetterRef, ShareCoordinator, Take,
+};
 use ottla_coordinator::{Coordinator as _, Request};
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, PartitionId};
@@ -209,8 +212,8 @@ impl Worker {
         let image = &self.broker.metadata.image();
         let reads = deliveries.into_iter().map(|(acquired, record)| async move {
             let record = match record {
-                Some(record) => Some(record),
-                None => self.read(acquired).await?,
+                JobRecord::Cached(record) => Some(disable_node_headers(record)),
+                JobRecord::Stored(letter) => self.read(acquired, letter).await?,
             };
             let topic = image.topics.get(&acquired.partition.topic);
             Ok::<_, ApiError>(topic.zip(record).map(|(topic, record)| v1::SharedJob {
@@ -399,11 +402,15 @@ impl Worker {
     }
 
     /// Reads the record of a job. A job whose record was deleted counts as lost.
-    async fn read(&self, acquired: AcquiredRecord) -> Result<Option<v1::ConsumedRecord>, ApiError> {
+    async fn read(
+        &self,
+        acquired: AcquiredRecord,
+        letter: Option<LetterRef>,
+    ) -> Result<Option<v1::ConsumedRecord>, ApiError> {
         let (partition, offset, deadline) =
             (acquired.partition, acquired.lease.offset, Instant::now() + REQUEST_TIMEOUT);
         loop {
-            match self.broker.shares.records.one(partition, offset).await {
+            match self.broker.shares.records.job(&self.group, (partition, offset), letter).await {
                 Ok(None) => {
                     tracing::warn!(
                         group = %self.group,

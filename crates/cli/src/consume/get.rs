@@ -68,8 +68,16 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let mut printer = Printer::with(&args.print, args.connection.format, max.map(u64::from), None)?;
     let (newest_first, max_records) = (args.reverse || !args.history, max.unwrap_or(u32::MAX));
     let mut next = Some(HistoryOptions { newest_first, from: args.from, max_records });
+    let mut must_warn = args.history;
     while let Some(options) = next {
         let page = topic.history(key.clone(), options).await?;
+        if !page.is_complete && std::mem::take(&mut must_warn) {
+            let warning = format!(
+                "the history may be incomplete: records below offset {} were deleted",
+                page.cleaned_offset
+            );
+            ottla_cli::failure::warn(&warning, args.connection.format);
+        }
         ensure!(page.version.is_some(), "key `{name}` has no record in topic `{}`", args.topic);
         next = page.next;
         for record in &page.records {

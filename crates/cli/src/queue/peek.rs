@@ -5,8 +5,8 @@ use crate::consume::render;
 use anyhow::Context as _;
 use futures::TryStreamExt as _;
 use ottla_cli::output::Format;
-use ottla_client::Client;
 use ottla_client::v1::{self, JobState};
+use ottla_client::{Client, Record};
 use ottla_filter::{Bindings, Match};
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
@@ -14,7 +14,7 @@ use std::io::{self, Write as _};
 /// Show waiting jobs without acquiring them.
 ///
 /// Jobs are listed by partition and offset. Those that the queue has not read yet are included even
-/// if they are scheduled for later.
+/// if they are scheduled for later. Redriven jobs come first, with the headers of their dead letters.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -43,7 +43,29 @@ pub(super) async fn run(args: &Peek) -> anyhow::Result<()> {
         let bindings = found.bindings.iter().find(|one| one.topic == *topic);
         let bindings = bindings.map(Bindings::parse).transpose()?;
         let (states, next) = states(&client, &args.queue, queue, args.connection.format).await?;
-        let first = states.iter().find(|(_, state)| **state == JobState::Waiting);
+        let is_waiting = |job: &v1::ListedJob| job.state() == JobState::Waiting;
+        let mut print = |record: &Record| {
+            match args.connection.format {
+                Format::Text => render::raw(&mut out, record),
+                Format::Json => render::json(&mut out, topic, partition, record, None),
+            }
+            .context("writing to standard output")
+        };
+        for job in states.values().filter(|it| is_waiting(it)) {
+            if let Some(letter) = job.letter.as_ref().filter(|it| left > 0 && !it.topic.is_empty())
+            {
+                let mut letters =
+                    super::records(&client, &letter.topic, letter.partition, letter.offset).await?;
+                if let Some(record) =
+                    letters.try_next().await?.filter(|it| it.offset == letter.offset)
+                {
+                    print(&Record { offset: job.offset, ..record })?;
+                    left -= 1;
+                }
+            }
+        }
+        let is_in_topic = |job: &v1::ListedJob| is_waiting(job) && job.letter.is_none();
+        let first = states.iter().find(|(_, job)| is_in_topic(job));
         let from = first.map_or(next, |(offset, _)| *offset);
         let mut records = super::records(&client, topic, partition, from).await?;
         while left > 0
@@ -53,15 +75,11 @@ pub(super) async fn run(args: &Peek) -> anyhow::Result<()> {
                 bindings.matches(partition, record.offset, &record) == Match::Yes
             };
             let is_waiting = match states.get(&record.offset) {
-                Some(state) => *state == JobState::Waiting,
+                Some(job) => is_in_topic(job),
                 None => record.offset >= next && bindings.as_ref().is_none_or(is_bound),
             };
             if is_waiting {
-                match args.connection.format {
-                    Format::Text => render::raw(&mut out, &record),
-                    Format::Json => render::json(&mut out, topic, partition, &record, None),
-                }
-                .context("writing to standard output")?;
+                print(&record)?;
                 left -= 1;
             }
         }
@@ -75,7 +93,7 @@ async fn states(
     group: &str,
     queue: &v1::SharePartition,
     format: Format,
-) -> anyhow::Result<(BTreeMap<u64, JobState>, u64)> {
+) -> anyhow::Result<(BTreeMap<u64, v1::ListedJob>, u64)> {
     let (mut states, mut next, mut resume) = (BTreeMap::new(), 0, Some(0));
     while let Some(offset) = resume {
         let (group, topic, partition) = (group.to_owned(), queue.topic.clone(), queue.partition);
@@ -100,7 +118,7 @@ async fn states(
                 format,
             );
         }
-        states.extend(jobs.jobs.iter().map(|job| (job.offset, job.state())));
+        states.extend(jobs.jobs.into_iter().map(|job| (job.offset, job)));
         (next, resume) = (jobs.next, page.resume_offset);
     }
     Ok((states, next))

@@ -9,7 +9,7 @@ use ottla_proto::redrive::dead_letter_topic;
 use serde_json::json;
 use std::collections::BTreeSet;
 
-/// Send a queue's dead letters back to their original topics for reprocessing.
+/// Deliver a queue's dead letters again.
 ///
 /// Each dead letter is sent back once, and is delivered only to this queue.
 #[derive(clap::Args)]

@@ -138,6 +138,17 @@ fn stop_signals() -> std::io::Result<impl Stream<Item = ()> + Unpin> {
 /// Killed on drop, so that no process of a job runs beside its redelivery.
 struct ProcessGroup(Pid);
 
+impl ProcessGroup {
+    /// Starts a process that kills the group when its input closes, as it does after SIGKILL of this
+    /// one. Returns `None` on a system without a shell.
+    fn spawn_watchdog(&self) -> Option<tokio::process::Child> {
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", &format!("read _; kill -s KILL -- -{}", self.0)]);
+        shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        shell.process_group(0).kill_on_drop(true).spawn().ok()
+    }
+}
+
 impl Drop for ProcessGroup {
     fn drop(&mut self) {
         // Fails if all of them have exited.
@@ -203,6 +214,7 @@ async fn execute(args: &Work, job: &Job) -> anyhow::Result<Option<ExitStatus>> {
     let child = command.stdin(Stdio::piped()).process_group(0).kill_on_drop(true).spawn();
     let mut child = child.with_context(|| format!("cannot run {}", program.display()))?;
     let group = ProcessGroup(Pid::from_raw(child.id().context("no process id")?.try_into()?));
+    let _watchdog = group.spawn_watchdog();
     let mut input = child.stdin.take().context("no standard input")?;
     let feed = async move {
         // The command need not read its input.

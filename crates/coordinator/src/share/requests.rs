@@ -3,7 +3,7 @@
 //! An administrative change with a `fencing_token` is checked by the group's
 //! [`Fence`](super::Fence).
 
-use super::core::{AcquiredRecord, LeaseId, Member, Selection, Verdict, records};
+use super::core::{AcquiredRecord, LeaseId, LetterRef, Member, Selection, Verdict, records};
 use crate::group::consumer::MemberId;
 use crate::request::malformed;
 use ottla_commitlog::Held;
@@ -145,8 +145,22 @@ pub struct Acknowledgement {
     pub lease_ms: Option<u32>,
 }
 
-/// A lease, with its record if that is in memory.
-pub type Delivery = (AcquiredRecord, Option<v1::ConsumedRecord>);
+/// A lease and its record.
+pub type Delivery = (AcquiredRecord, JobRecord);
+
+#[derive(Clone, Debug)]
+pub enum JobRecord {
+    Cached(v1::ConsumedRecord),
+    /// In this dead letter, or else at the job's offset.
+    Stored(Option<LetterRef>),
+}
+
+impl JobRecord {
+    #[must_use]
+    pub fn letter(&self) -> Option<LetterRef> {
+        if let Self::Stored(letter) = self { *letter } else { None }
+    }
+}
 
 /// The response to [`Take`] and [`Acknowledge`].
 #[derive(Clone, Debug, Default)]

@@ -2,10 +2,10 @@
 
 use super::coordinator::{ShareCoordinator, within};
 use super::core::records::partition;
-use super::core::{AcquiredRecord, Leased, Member, Selection, Verdict};
+use super::core::{AcquiredRecord, Leased, LetterRef, Member, Selection, Verdict};
 use super::requests::{
-    Acknowledge, Acknowledgement, Acquired, Alter, Cancel, Count, Delete, Delivery, Describe, Join,
-    Leave, Restore, SetStart, Subscribe, Take, Unsubscribe, read_partition,
+    Acknowledge, Acknowledgement, Acquired, Alter, Cancel, Count, Delete, Delivery, Describe,
+    JobRecord, Join, Leave, Restore, SetStart, Subscribe, Take, Unsubscribe, read_partition,
 };
 use super::shard::ShareShard as Shard;
 use crate::group::consumer::GroupId;
@@ -127,6 +127,9 @@ impl Coordinator for ShareCoordinator {
             Kind::Describe(_) => {
                 let count = Count(partitions(request.count).map_err(malformed)?);
                 Some(Answer::Described(count.execute(self, id, deadline).await?))
+            }
+            Kind::Redrive(job) => {
+                Some(Answer::NextSequence(job.execute(self, id, deadline).await?))
             }
             Kind::Claim(claim) => Some(Answer::Claimed(self.claim(id, claim.digests)?)),
             Kind::Delete(_) => {
@@ -401,6 +404,7 @@ wire_requests! {
     AlterPush(wire::ShareAlterPush): Shard::alter_push => (), None => ();
     ListJobs(wire::ShareListJobs): Shard::list_jobs => v1::ListJobsResponse,
         Some(Answer::Jobs(it)) => it;
+    Redrive(wire::ShareRedrive): Shard::redrive => u64, Some(Answer::NextSequence(it)) => it;
 }
 
 fn verdict(of: Verdict) -> (v1::Verdict, Option<u64>) {
@@ -474,7 +478,8 @@ fn read_record(
 }
 
 fn leases(deliveries: Vec<Delivery>) -> Vec<wire::ShareLease> {
-    let lease = |(one, _): Delivery| wire::ShareLease {
+    let lease = |(one, record): Delivery| wire::ShareLease {
+        letter: record.letter().map(Into::into),
         partition: partition(one.partition),
         offset: one.lease.offset,
         deliveries: one.lease.deliveries.into(),
@@ -486,7 +491,8 @@ fn leases(deliveries: Vec<Delivery>) -> Vec<wire::ShareLease> {
 /// Leases travel without their records: the forwarding node reads those itself.
 fn read_leases(all: Vec<wire::ShareLease>) -> Result<Vec<Delivery>> {
     let read = |one: wire::ShareLease| {
-        Ok((read_record(one.partition, one.offset, one.deliveries, one.lease_id)?, None))
+        let record = JobRecord::Stored(one.letter.as_ref().and_then(LetterRef::from_wire));
+        Ok((read_record(one.partition, one.offset, one.deliveries, one.lease_id)?, record))
     };
     all.into_iter().map(read).collect()
 }

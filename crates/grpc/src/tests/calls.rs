@@ -10,7 +10,8 @@ use ottla_proto::internal::v1::replication_service_server::{
 };
 use ottla_proto::internal::v1::{
     HashRecordsRequest, HashRecordsResponse, Hello, HoldWritesRequest, HoldWritesResponse,
-    PartitionKey, ReadReplicaRequest, ReadReplicaResponse, ReplicateRequest, ReplicateResponse,
+    PartitionKey, ReadKeyIndexRequest, ReadKeyIndexResponse, ReadReplicaRequest,
+    ReadReplicaResponse, ReplicateRequest, ReplicateResponse,
 };
 use std::net::SocketAddr;
 use tokio::net::TcpListener;
@@ -62,6 +63,13 @@ impl ReplicationService for Service {
         &self,
         _: Request<HashRecordsRequest>,
     ) -> Result<Response<HashRecordsResponse>, Status> {
+        Err(Status::unimplemented("not used by these tests"))
+    }
+
+    async fn read_key_index(
+        &self,
+        _: Request<ReadKeyIndexRequest>,
+    ) -> Result<Response<ReadKeyIndexResponse>, Status> {
         Err(Status::unimplemented("not used by these tests"))
     }
 

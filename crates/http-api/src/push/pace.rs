@@ -1,7 +1,8 @@
 //! How many requests a receiver gets, and for which jobs. Pure.
 //!
 //! A response does not say whether the receiver or the job is at fault. So first attempts and retries
-//! have separate backoffs, and after several failures in a row, random jobs probe the receiver.
+//! have separate backoffs, and after several failures in a row, the newest job and a random one take
+//! turns to probe the receiver. If requests hang in all slots, one of them is aborted for such a probe.
 
 use std::time::Duration;
 use tokio::time::Instant;
@@ -11,7 +12,10 @@ const OUTAGE_FAILURES: u32 = 4;
 
 /// The backoff between probes with a job, which each use up a delivery.
 const FIRST_BACKOFF: Duration = Duration::from_millis(100);
-const MAX_BACKOFF: Duration = Duration::from_secs(5);
+const MAX_BACKOFF: Duration = Duration::from_secs(2);
+
+/// How long the newest jobs go first after a successful probe.
+const NEWEST_FIRST: Duration = Duration::from_secs(2);
 
 /// The backoff while no connection succeeds.
 const FIRST_CONNECT_BACKOFF: Duration = Duration::from_secs(1);
@@ -35,6 +39,8 @@ pub(super) enum Outcome {
     Unavailable(String, Duration),
     /// Nothing was sent.
     Unreachable(String),
+    /// The request was aborted to free its slot.
+    Preempted,
     /// The receiver wants no more requests.
     Gone,
 }
@@ -84,6 +90,12 @@ pub(super) struct Pace {
     receiver: Backoff,
     first_attempts: Backoff,
     retries: Backoff,
+    /// First attempts that have failed in a row, with any status.
+    failures: u32,
+    newest_until: Instant,
+    /// The slowest of the recent successes.
+    latency: Duration,
+    pub(super) lease: Duration,
 }
 
 impl Pace {
@@ -96,7 +108,37 @@ impl Pace {
             receiver: none,
             first_attempts: none,
             retries: none,
+            failures: 0,
+            newest_until: now,
+            latency: Duration::ZERO,
+            lease: Duration::MAX,
         }
+    }
+
+    /// From when a request counts as hanging.
+    fn overdue_at(&self, attempt: &Attempt) -> Option<Instant> {
+        attempt.started.checked_add((self.lease / 8).max(2 * self.latency).max(SLOW_REQUEST))
+    }
+
+    fn is_overdue(&self, attempt: &Attempt, now: Instant) -> bool {
+        self.overdue_at(attempt).is_some_and(|at| at <= now)
+    }
+
+    /// Whether the next job should be the newest, because those that are first in line fail or hang.
+    pub(super) fn prefers_newest(&self, now: Instant) -> bool {
+        let hanging = self.in_flight.iter().filter(|it| !it.is_retry && self.is_overdue(it, now));
+        hanging.count() >= self.max_concurrency.div_ceil(4)
+            || match self.failures {
+                OUTAGE_FAILURES.. => self.failures.is_multiple_of(2),
+                _ => now < self.newest_until,
+            }
+    }
+
+    /// The request to abort if a new job waits. Retries always get their full time.
+    pub(super) fn preemptible(&self, now: Instant) -> Option<Attempt> {
+        let youngest = self.in_flight.iter().rfind(|it| !it.is_retry)?;
+        let is_full = self.in_flight.len() >= self.max_concurrency.max(2);
+        (is_full && self.is_overdue(youngest, now)).then_some(*youngest)
     }
 
     pub(super) fn allowance(&self, now: Instant) -> Allowance {
@@ -134,6 +176,7 @@ impl Pace {
         self.in_flight
             .iter()
             .map(|it| it.started + SLOW_REQUEST)
+            .chain(self.in_flight.iter().filter_map(|it| self.overdue_at(it)))
             .chain(backoffs)
             .filter(|at| *at > now)
             .min()
@@ -158,7 +201,10 @@ impl Pace {
         now: Instant,
     ) {
         if let Some(index) = self.in_flight.iter().position(|it| *it == attempt) {
-            self.in_flight.swap_remove(index);
+            self.in_flight.remove(index);
+        }
+        if *outcome == Outcome::Preempted {
+            return;
         }
         let after = |first: Duration, doublings: u32, max| {
             now + (first * (1 << doublings.min(16))).min(max).mul_f64(jitter)
@@ -175,6 +221,10 @@ impl Pace {
         }
         self.receiver.failures = 0;
         if *outcome == Outcome::Accepted {
+            self.latency = (now - attempt.started).max(self.latency.mul_f64(0.99));
+            if !attempt.is_retry && std::mem::take(&mut self.failures) >= OUTAGE_FAILURES {
+                self.newest_until = now + NEWEST_FIRST;
+            }
             self.concurrency = self.max_concurrency.min(self.concurrency + 1);
             (self.first_attempts, self.retries.failures) =
                 (Backoff { failures: 0, resume_at: now }, 0);
@@ -185,13 +235,20 @@ impl Pace {
         }
         if !attempt.is_retry {
             self.concurrency = self.concurrency.div_ceil(2);
+            self.failures = self.failures.wrapping_add(1);
         } else if self.max_concurrency == 1 {
             // A single request cannot be halved, so its time is.
             self.retries.resume_at = now + (now - attempt.started);
         }
         if let Outcome::Unavailable(_, retry_after) = outcome {
-            let paused = if attempt.is_retry { &mut self.retries } else { &mut self.receiver };
-            paused.resume_at = paused.resume_at.max(now + *retry_after);
+            // The limit may be that of one tenant, so new jobs still probe the receiver.
+            if attempt.is_retry {
+                self.retries.resume_at = self.retries.resume_at.max(now + *retry_after);
+            } else if !retry_after.is_zero() {
+                self.first_attempts.failures =
+                    self.first_attempts.failures.max(OUTAGE_FAILURES - 1);
+                self.failures = self.failures.max(OUTAGE_FAILURES);
+            }
             let backoff =
                 if attempt.is_retry { &mut self.retries } else { &mut self.first_attempts };
             backoff.failures += u32::from(
@@ -230,7 +287,7 @@ mod tests {
                 Outcome::Unreachable(String::new()),
                 [1_000, 2_000, 4_000, 8_000, 16_000, 32_000, 60_000],
             ),
-            (BAD_GATEWAY, [100, 200, 400, 800, 1_600, 3_200, 5_000]),
+            (BAD_GATEWAY, [100, 200, 400, 800, 1_600, 2_000, 2_000]),
         ] {
             let mut now = Instant::now();
             let mut pace = warm(now);
@@ -246,12 +303,12 @@ mod tests {
             }
             send(
                 &mut pace,
-                false,
+                true,
                 &Outcome::of_status(http::StatusCode::TOO_MANY_REQUESTS, Duration::MAX),
                 now,
             );
-            assert_eq!(pace.allowance(now + MAX_RETRY_AFTER - SLOW_REQUEST).jobs, 0);
-            assert_eq!(pace.allowance(now + MAX_RETRY_AFTER).jobs, 1);
+            assert_eq!(pace.allowance(now + MAX_RETRY_AFTER - SLOW_REQUEST).retries, 0);
+            assert_eq!(pace.allowance(now + MAX_RETRY_AFTER).retries, 1);
         }
     }
 
@@ -264,6 +321,18 @@ mod tests {
         assert_eq!(failing.allowance(now), Allowance { jobs: 8, retries: 0, is_probe: false });
         (0..4).for_each(|_| hanging.start(Attempt { started: now, is_retry: true, bytes: 1 }));
         assert_eq!(hanging.allowance(now), Allowance { jobs: 4, retries: 0, is_probe: false });
+    }
+
+    #[test]
+    fn a_receiver_that_is_known_to_be_slow_is_not_preempted() {
+        let (now, seconds) = (Instant::now(), Duration::from_secs);
+        let mut pace = Pace { lease: seconds(32), ..warm(now) };
+        let attempt = Attempt { started: now, is_retry: false, bytes: 1 };
+        (0..8).for_each(|_| pace.start(attempt));
+        assert_eq!([3, 4].map(|it| pace.preemptible(now + seconds(it))), [None, Some(attempt)]);
+        pace.complete(attempt, &Outcome::Accepted, 1.0, now + seconds(10));
+        pace.start(attempt);
+        assert_eq!(pace.preemptible(now + seconds(19)), None);
     }
 
     #[test]

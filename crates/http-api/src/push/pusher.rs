@@ -49,6 +49,7 @@ async fn work(
         worker,
         pace: Pace::new(concurrency, Instant::now()),
         sending: JoinSet::new(),
+        aborts: Vec::new(),
 
         settling: JoinSet::new(),
         options: None,
@@ -72,6 +73,8 @@ struct Pusher<'a> {
     worker: Arc<Worker>,
     pace: Pace,
     sending: JoinSet<Sent>,
+    /// For each request in flight. It is cancelled when the request ends.
+    aborts: Vec<(Attempt, CancellationToken)>,
 
     settling: JoinSet<()>,
     options: Option<(Instant, QueueOptions)>,
@@ -93,10 +96,14 @@ impl Pusher<'_> {
             let now = Instant::now();
             let (Allowance { jobs, retries, is_probe }, next_change) =
                 (self.pace.allowance(now), self.pace.next_change(now));
+            let jobs = jobs.max(self.pace.preemptible(now).is_some().into());
             if taking.is_empty() && jobs > 0 {
+                let newest = self.pace.prefers_newest(now);
                 let skip = if is_probe { rand::random::<u32>() as usize } else { 0 };
-                let (worker, selection) =
-                    (Arc::clone(&self.worker), Selection { max_retries: Some(retries), skip });
+                let (worker, selection) = (
+                    Arc::clone(&self.worker),
+                    Selection { max_retries: Some(retries), skip, newest },
+                );
                 let deadline =
                     now + if retries == 0 { self.pace.restricted_wait(now) } else { TIMEOUT };
                 taking.spawn(Box::pin(async move { worker.poll(jobs, selection, deadline).await }));
@@ -108,7 +115,10 @@ impl Pusher<'_> {
                     self.complete(sent).await;
                     Ok(())
                 }
-                Some(Ok(taken)) = taking.join_next() => taken.and_then(|jobs| self.start(jobs)),
+                Some(Ok(taken)) = taking.join_next() => match taken {
+                    Ok(jobs) => self.start(jobs).await,
+                    Err(error) => Err(error),
+                },
                 Some(_) = self.settling.join_next() => Ok(()),
                 Some(catalog) = catalogs.changed() => match self.worker.must_rejoin(&catalog) {
                     true => self.worker.join().await,
@@ -129,12 +139,19 @@ impl Pusher<'_> {
     }
 
     /// Sends as many jobs as the pace allows by now, and returns the others.
-    fn start(&mut self, jobs: Vec<v1::SharedJob>) -> Result<(), ottla_proto::ApiError> {
+    async fn start(&mut self, jobs: Vec<v1::SharedJob>) -> Result<(), ottla_proto::ApiError> {
         self.reauthorize()?;
         self.worker.mark_delivered(&jobs);
         // The rest of the lease is for the settlement.
-        let deadline =
-            Instant::now() + Duration::from_millis(self.worker.lease_ms().into()) * 2 / 3;
+        self.pace.lease = Duration::from_millis(self.worker.lease_ms().into());
+        let deadline = Instant::now() + self.pace.lease * 2 / 3;
+        self.aborts.retain(|(_, abort)| !abort.is_cancelled());
+        if let Some(hanging) = self.pace.preemptible(Instant::now()).filter(|_| !jobs.is_empty()) {
+            self.aborts.iter().find(|(it, _)| *it == hanging).inspect(|(_, abort)| abort.cancel());
+            if let Some(Ok(sent)) = self.sending.join_next().await {
+                self.complete(sent).await;
+            }
+        }
         let mut jobs = jobs.into_iter();
         for job in jobs.by_ref().take(self.pace.allowance(Instant::now()).jobs) {
             let (message, lease) =
@@ -146,8 +163,12 @@ impl Pusher<'_> {
                 bytes: message.body.len(),
             };
             self.pace.start(attempt);
+            let abort = CancellationToken::new();
+            self.aborts.push((attempt, abort.clone()));
             self.sending.spawn(Box::pin(async move {
-                (lease, attempt, sender.send(&message, deadline).await)
+                let outcome = abort.run_until_cancelled(sender.send(&message, deadline)).await;
+                abort.cancel();
+                (lease, attempt, outcome.unwrap_or(Outcome::Preempted))
             }));
         }
         self.settle(jobs.map(|job| job.settlement(Verdict::Return)).collect());
@@ -161,6 +182,13 @@ impl Pusher<'_> {
             Outcome::Accepted => (None, None),
             Outcome::Failed(cause) => (Some(cause), Some(Duration::ZERO)),
             Outcome::Unavailable(cause, retry_after) => (Some(cause), Some(retry_after)),
+            Outcome::Preempted => {
+                // A job must not die of an attempt that had less than its full time.
+                let may_fail = self.options().await.is_some_and(|it| it.max_deliveries > 1);
+                settlement.pause_ms = Some(self.worker.lease_ms().into());
+                let cause = "the receiver did not respond while other jobs were waiting";
+                (Some(cause.to_owned()), may_fail.then_some(Duration::ZERO))
+            }
             Outcome::Unreachable(cause) => (Some(cause), None),
             Outcome::Gone => {
                 (Some("paused, because the receiver responded with 410 Gone".to_owned()), None)
@@ -189,11 +217,15 @@ impl Pusher<'_> {
 
     /// The queue's backoff after this many deliveries. `None` leaves it to the coordinator.
     async fn backoff(&mut self, deliveries: u32) -> Option<Duration> {
+        Some(Duration::from_millis(self.options().await?.pause_ms(deliveries.try_into().ok()?)))
+    }
+
+    async fn options(&mut self) -> Option<QueueOptions> {
         if self.options.is_none_or(|(at, _)| at.elapsed() > OPTIONS_LIFETIME) {
             let options = self.target.options(Instant::now() + OPTIONS_LIFETIME).await.ok()?;
             self.options = Some((Instant::now(), options));
         }
-        Some(Duration::from_millis(self.options?.1.pause_ms(deliveries.try_into().ok()?)))
+        Some(self.options?.1)
     }
 
     /// If this fails, the leases expire and the jobs are sent again.

@@ -4,7 +4,7 @@ use super::body::respond;
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, StatusCode, header};
 use ottla_broker::connection::Connection;
-use ottla_broker::log::HISTORY_INCOMPLETE;
+use ottla_broker::log::{HISTORY_INCOMPLETE, ID_REUSED};
 use ottla_proto::conflict::{CURRENT_VERSION, Conflict};
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, reason_name};
@@ -65,6 +65,7 @@ impl From<ApiError> for Failure {
         let status = match error.code() {
             _ if error.reason == ErrorReason::RecordTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
             _ if error.reason == ErrorReason::ConditionFailed => StatusCode::PRECONDITION_FAILED,
+            _ if error.metadata.contains_key(ID_REUSED) => StatusCode::UNPROCESSABLE_ENTITY,
             Code::InvalidArgument | Code::OutOfRange => StatusCode::BAD_REQUEST,
             Code::Unauthenticated => StatusCode::UNAUTHORIZED,
             Code::PermissionDenied => StatusCode::FORBIDDEN,

@@ -1,17 +1,19 @@
-//! `/v1/topics/{topic}/keys/{key}`. An entity tag is the key's version and the ID of its topic.
+//! `/v1/topics/{topic}/keys/{key}`.
 
-use super::body::respond;
+use super::body::{self, respond};
+use super::conditions::{Conditions, conflict, entity_tag};
 use super::error::Failure;
-use super::records::{Record, idempotency_key};
+use super::records::{Body, Record, idempotency_key};
 use super::{Api, Call, TIMEOUT};
 use crate::json;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
-use bytes::Bytes;
-use http::header::{CACHE_CONTROL, ETAG, IF_MATCH, IF_NONE_MATCH};
-use http::{HeaderMap, Method, StatusCode};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use http::header::{CACHE_CONTROL, ETAG};
+use http::{Method, StatusCode, Uri};
 use ottla_broker::log::PutKey;
-use ottla_proto::{ApiError, Offset, TopicId, v1};
+use ottla_proto::{ApiError, v1};
 use percent_encoding::percent_decode_str;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -20,28 +22,32 @@ use tokio::time::Instant;
 
 const DEFAULT_PAGE_RECORDS: u32 = 100;
 
-/// Reads the path itself, because a key need not be UTF-8.
-fn target(request: &Request) -> v1::ReadKeyRequest {
-    let segment =
-        |index| percent_decode_str(request.uri().path().split('/').nth(index).unwrap_or_default());
-    let (topic, key) = (segment(3).decode_utf8_lossy().into_owned(), segment(5).collect());
-    v1::ReadKeyRequest { topic, key, any_node: true, ..Default::default() }
-}
-
-fn entity_tag(version: Offset, topic_id: &[u8]) -> String {
-    let topic = TopicId::from_wire(topic_id).map(|it| it.to_string()).unwrap_or_default();
-    format!("\"{version}@{topic}\"")
-}
-
-/// The topic's ID is optional, and empty without it.
-fn parse_entity_tag(tag: &[u8]) -> Option<(Offset, Bytes)> {
-    let tag = str::from_utf8(tag).ok()?.strip_prefix('"')?.strip_suffix('"')?;
-    match tag.split_once('@') {
-        Some((version, topic)) => {
-            Some((version.parse().ok()?, topic.parse::<TopicId>().ok()?.to_wire().into()))
+/// Reads the path itself, because a key need not be UTF-8. `apply` takes the route's own parameters,
+/// which `expected` describes.
+fn target(
+    uri: &Uri,
+    expected: &str,
+    mut apply: impl FnMut(&str, &str) -> Option<()>,
+) -> Result<v1::ReadKeyRequest, ApiError> {
+    let segment = |index| percent_decode_str(uri.path().split('/').nth(index).unwrap_or_default());
+    let (topic, mut key) = (segment(3).decode_utf8_lossy().into_owned(), segment(5).collect());
+    for parameter in uri.query().unwrap_or_default().split('&').filter(|it| !it.is_empty()) {
+        match parameter.split_once('=').unwrap_or((parameter, "")) {
+            // Libraries add it to bypass caches.
+            ("_", _) => {}
+            ("encoding", "base64url") => {
+                let decoded =
+                    URL_SAFE_NO_PAD.decode(segment(5).decode_utf8_lossy().trim_end_matches('='));
+                key = decoded.map_err(|_| ApiError::invalid("the key is not base64url"))?.into();
+            }
+            (name, value) => apply(name, value).ok_or_else(|| {
+                ApiError::invalid(format!(
+                    "expected {expected}encoding=base64url, not {parameter:?}"
+                ))
+            })?,
         }
-        None => Some((tag.parse().ok()?, Bytes::new())),
     }
+    Ok(v1::ReadKeyRequest { topic, key, any_node: true, ..Default::default() })
 }
 
 /// Even a cache that revalidates could return a lost record, whose version a restore has reused.
@@ -52,22 +58,13 @@ fn tagged(page: &v1::ReadKeyResponse, response: Response) -> Response {
 
 pub(super) async fn get(
     State(api): State<Arc<Api>>,
+    uri: Uri,
     request: Request,
 ) -> Result<Response, Failure> {
-    let read = target(&request);
     let Call { context, headers, connection, .. } = api.receive::<IgnoredAny>(request).await?;
+    let (read, conditions) = (target(&uri, "", |_, _| None)?, Conditions::of_read(&headers)?);
     let (page, _reserved) =
         api.broker.call(&context, read.clone(), Instant::now() + TIMEOUT).await?;
-    let is_cached = |version| {
-        let mut tags = headers
-            .get_all(IF_NONE_MATCH)
-            .iter()
-            .flat_map(|it| it.to_str().unwrap_or_default().split(','));
-        tags.any(|tag| {
-            ["*", &entity_tag(version, &page.topic_id)]
-                .contains(&tag.trim().trim_start_matches("W/"))
-        })
-    };
     let missing = |message| {
         Failure::from(ApiError::new(v1::ErrorReason::UnknownKey, message)).into_response()
     };
@@ -76,85 +73,139 @@ pub(super) async fn get(
         Some(latest) if latest.value.is_none() => {
             missing("the key was deleted; the ETag is that of its tombstone")
         }
-        Some(latest) if is_cached(latest.offset) => StatusCode::NOT_MODIFIED.into_response(),
-        Some(latest) => respond(&connection, &json::record(&read.topic, page.partition, latest)),
+        Some(latest) => {
+            conditions.check_match(&page, true)?;
+            match conditions.excludes(&page, true) {
+                true => StatusCode::NOT_MODIFIED.into_response(),
+                false => respond(&connection, &json::record(&read.topic, page.partition, latest)),
+            }
+        }
     };
     Ok(tagged(&page, response))
 }
 
 pub(super) async fn history(
     State(api): State<Arc<Api>>,
+    uri: Uri,
     request: Request,
 ) -> Result<Response, Failure> {
-    let mut read = v1::ReadKeyRequest {
-        oldest_first: true,
-        max_records: DEFAULT_PAGE_RECORDS,
-        ..target(&request)
-    };
-    let query = request.uri().query().unwrap_or_default().to_owned();
-    let Call { context, connection, .. } = api.receive::<IgnoredAny>(request).await?;
-    for parameter in query.split('&').filter(|it| !it.is_empty()) {
-        let parsed = match parameter.split_once('=') {
-            Some(("from", offset)) => offset.parse().ok().map(|it| read.from_offset = Some(it)),
-            Some(("max", count)) => {
-                count.parse().ok().filter(|it| *it > 0).map(|it| read.max_records = it)
-            }
-            Some(("reverse", flag)) => flag.parse().ok().map(|it: bool| read.oldest_first = !it),
+    let Call { context, headers, connection, .. } = api.receive::<IgnoredAny>(request).await?;
+    let (mut from_offset, mut max_records, mut oldest_first) = (None, DEFAULT_PAGE_RECORDS, true);
+    let read =
+        target(&uri, "from=OFFSET, max=COUNT, reverse=true or ", |name, value| match name {
+            "from" => value.parse().ok().map(|it| from_offset = Some(it)),
+            "max" => value.parse().ok().filter(|it| *it > 0).map(|it| max_records = it),
+            "reverse" => value.parse().ok().map(|it: bool| oldest_first = !it),
             _ => None,
-        };
-        parsed.ok_or_else(|| {
-            ApiError::invalid(format!(
-                "expected from=OFFSET, max=COUNT or reverse=true, not {parameter:?}"
-            ))
         })?;
-    }
+    let read = v1::ReadKeyRequest { from_offset, max_records, oldest_first, ..read };
+    let conditions = Conditions::of_read(&headers)?;
     let (page, _reserved) =
         api.broker.call(&context, read.clone(), Instant::now() + TIMEOUT).await?;
+    conditions.check_match(&page, page.version.is_some())?;
+    let is_complete = from_offset.filter(|_| oldest_first).unwrap_or(0) >= page.cleaned_offset;
+    // A deletion changes the history without changing the version.
+    if is_complete && conditions.excludes(&page, page.version.is_some()) {
+        return Ok(tagged(&page, StatusCode::NOT_MODIFIED.into_response()));
+    }
     let records = Value::from_iter(
         page.records.iter().map(|it| json::record(&read.topic, page.partition, it)),
     );
-    let body = json!({ "version": page.version, "records": records, "next": page.next_offset });
+    let body = json!({
+        "version": page.version,
+        "records": records,
+        "next": page.next_offset,
+        "complete": is_complete,
+        "cleaned_offset": page.cleaned_offset,
+    });
     Ok(tagged(&page, respond(&connection, &body)))
-}
-
-/// The expected version and topic of a conditional write. A condition is never ignored.
-fn precondition(headers: &HeaderMap) -> Result<Option<(Option<Offset>, Bytes)>, ApiError> {
-    let all = |name| Vec::from_iter(headers.get_all(name).iter().map(|it| it.as_bytes()));
-    let parsed = match (&all(IF_MATCH)[..], &all(IF_NONE_MATCH)[..]) {
-        ([], []) => return Ok(None),
-        ([], [b"*"]) => Some((None, Bytes::new())),
-        ([tag], []) => parse_entity_tag(tag).map(|(version, topic_id)| (Some(version), topic_id)),
-        _ => None,
-    };
-    parsed.map(Some).ok_or_else(|| {
-        ApiError::invalid(
-            "expected `If-Match` with one ETag or version in quotes, or `If-None-Match: *`",
-        )
-    })
 }
 
 /// `PUT`, and `DELETE`, which writes a tombstone.
 pub(super) async fn write(
     State(api): State<Arc<Api>>,
+    method: Method,
+    uri: Uri,
     request: Request,
 ) -> Result<Response, Failure> {
-    let (v1::ReadKeyRequest { topic, key, .. }, deletes) =
-        (target(&request), request.method() == Method::DELETE);
-    let Call { context, headers, body, connection, charge: _charge } =
-        api.receive::<Record>(request).await?;
-    let (partition, record) = (body.partition, body.convert(0)?);
-    if partition.is_some() || record.key.is_some() || record.value.is_some() == deletes {
-        return Err(ApiError::invalid("PUT needs `value` or `json`, DELETE has neither, and the path sets the key and the partition").into());
+    let mut call = api.receive::<Record>(request).await?;
+    let record = convert((0, std::mem::take(&mut call.body)))?;
+    if record.value.is_some() == (method == Method::DELETE) {
+        return Err(ApiError::invalid("PUT needs `value` or `json`, and DELETE has neither").into());
     }
-    let ((expected, topic_id), id) = (precondition(&headers)?.unzip(), idempotency_key(&headers)?);
+    Box::pin(put(&api, &call, &uri, vec![record])).await
+}
+
+/// `POST …/history`, which appends several records atomically.
+pub(super) async fn append(
+    State(api): State<Arc<Api>>,
+    uri: Uri,
+    request: Request,
+) -> Result<Response, Failure> {
+    let mut call = api.receive::<Body>(request).await?;
+    let _reserved = body::reserve(&call.connection, call.body.records.len()).await?;
+    let records = call.body.records.drain(..).enumerate().map(convert).collect::<Result<_, _>>()?;
+    Box::pin(put(&api, &call, &uri, records)).await
+}
+
+fn convert((index, record): (usize, Record)) -> Result<v1::Record, ApiError> {
+    match (record.partition, record.convert(index)?) {
+        (None, record) if record.key.is_none() => Ok(record),
+        _ => Err(ApiError::invalid("the path sets the key and the partition")),
+    }
+}
+
+async fn put<T>(
+    api: &Api,
+    Call { context, headers, connection, .. }: &Call<T>,
+    uri: &Uri,
+    records: Vec<v1::Record>,
+) -> Result<Response, Failure> {
+    let (mut recreates, deadline) = (false, Instant::now() + TIMEOUT);
+    let read = target(uri, "recreate=true or ", |name, value| {
+        value.parse().ok().filter(|_| name == "recreate").map(|it| recreates = it)
+    })?;
+    // Each record gets a copy of the key.
+    if read.key.len() * records.len() > ottla_proto::STANDARD_BATCH_BYTES {
+        return Err(ApiError::new(
+            v1::ErrorReason::RecordTooLarge,
+            "the key is too long for so many records",
+        )
+        .into());
+    }
+    let (conditions, id) = (Conditions::of_write(headers)?, idempotency_key(headers)?);
+    let mut expected = conditions.as_ref().and_then(|it| it.exact(recreates));
+    let inexact = conditions.filter(|_| expected.is_none());
     if id.is_some() && expected.is_none() {
-        return Err(
-            ApiError::invalid("an `Idempotency-Key` needs `If-Match` or `If-None-Match`").into()
-        );
+        let message = "an `Idempotency-Key` needs `If-Match` with one strong ETag or version, or \
+                       `If-None-Match: *` without `recreate`";
+        return Err(ApiError::invalid(message).into());
     }
-    let put = PutKey { topic, topic_id: topic_id.unwrap_or_default(), key, record, expected, id };
-    let written = api.broker.call(&context, put, Instant::now() + TIMEOUT).await?;
-    let body = json!({ "partition": written.partition, "offset": written.base_offset });
-    Ok(([(ETAG, entity_tag(written.base_offset, &written.topic_id))], respond(&connection, &body))
+    let written = loop {
+        if let Some(conditions) = &inexact {
+            let (page, _) = api.broker.call(context, read.clone(), deadline).await?;
+            let exists = page.records.first().is_some_and(|it| it.value.is_some());
+            conditions.check_match(&page, exists)?;
+            if conditions.excludes(&page, exists || !recreates && page.version.is_some()) {
+                return Err(conflict(&page, "`If-None-Match` matches the key").into());
+            }
+            expected = Some((page.version, page.topic_id));
+        }
+        let (expected, topic_id) = expected.clone().unzip();
+        let (topic, topic_id, key) =
+            (read.topic.clone(), topic_id.unwrap_or_default(), read.key.clone());
+        let put =
+            PutKey { topic, topic_id, key, records: records.clone(), expected, id: id.clone() };
+        match api.broker.call(context, put, deadline).await {
+            // The new version may satisfy the conditions too.
+            Err(error)
+                if inexact.is_some() && error.conflict().is_some() && Instant::now() < deadline => {
+            }
+            result => break result?,
+        }
+    };
+    let version = written.base_offset + records.len() as u64 - 1;
+    let body = json!({ "partition": written.partition, "offset": version });
+    Ok(([(ETAG, entity_tag(version, &written.topic_id))], respond(connection, &body))
         .into_response())
 }

@@ -2,6 +2,7 @@
 
 mod admin;
 mod body;
+mod conditions;
 mod error;
 mod jobs;
 mod keys;
@@ -61,7 +62,7 @@ pub fn router(broker: Arc<Broker>, requires_certificate: bool, stop: Cancellatio
     Router::new()
         .route("/v1/topics/{topic}/records", post(records::produce))
         .route("/v1/topics/{topic}/keys/{key}", get(keys::get).put(keys::write).delete(keys::write))
-        .route("/v1/topics/{topic}/keys/{key}/history", get(keys::history))
+        .route("/v1/topics/{topic}/keys/{key}/history", get(keys::history).post(keys::append))
         .route("/v1/topics/{topic}", put(admin::create_topic))
         .route(
             "/v1/queues/{queue}",
@@ -135,6 +136,16 @@ impl Api {
             return Err(Failure::with_status(StatusCode::UNSUPPORTED_MEDIA_TYPE, error));
         }
         let (body, charge) = body::read(body, &connection).await?;
+        if !parts.method.is_safe()
+            && parts.uri.path().split('/').nth(4) != Some("keys")
+            && let Some(name) = conditions::HEADERS.into_iter().find(|it| headers.contains_key(it))
+        {
+            let message = format!(
+                "this route does not support `{name}`. To append records conditionally, POST them to \
+         /v1/topics/TOPIC/keys/KEY/history"
+            );
+            return Err(ApiError::invalid(message).into());
+        }
         let json = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body);
         let body = serde_json::from_slice(if json.is_empty() { b"{}" } else { json });
         let body = body.map_err(|error| ApiError::invalid(format!("invalid body: {error}")))?;

@@ -12,7 +12,7 @@ use ottla_broker::RequestContext;
 use ottla_broker::log::ProduceAnywhere;
 use ottla_broker::share::ClaimKey;
 use ottla_proto::v1::{self, ErrorReason, produce_request::Payload};
-use ottla_proto::{ApiError, partition_for_key};
+use ottla_proto::{ApiError, Partitioner, partition_for_key};
 use prost::Message as _;
 use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, SeqAccess, Visitor};
@@ -33,17 +33,19 @@ const RECORD_OVERHEAD: usize = 96;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Body {
+pub(super) struct Body {
     #[serde(deserialize_with = "at_most")]
-    records: Vec<Record>,
+    pub(super) records: Vec<Record>,
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Record {
     key: Option<Data>,
-    value: Option<Data>,
+    #[serde(default, deserialize_with = "present")]
+    value: Option<Option<Data>>,
     /// Any JSON, which becomes the value as it is written.
+    #[serde(default, deserialize_with = "present")]
     json: Option<Box<RawValue>>,
     #[serde(default, deserialize_with = "headers")]
     headers: Vec<v1::Header>,
@@ -55,12 +57,22 @@ impl Record {
     /// `index` is its position in the request.
     pub(super) fn convert(self, index: usize) -> Result<v1::Record, ApiError> {
         let Self { key, value, json, headers, timestamp, .. } = self;
+        // Generated clients send null for the field that they do not use.
+        let json = json.filter(|json| value.is_none() || json.get() != "null");
+        let value = value.flatten();
         if value.is_some() && json.is_some() {
             return Err(ApiError::invalid(format!("record {index} has both `value` and `json`")));
         }
         let value = value.map(|value| value.0).or(json.map(|json| json.get().to_owned().into()));
         Ok(v1::Record { key: key.map(|key| key.0), value, headers, timestamp_ms: timestamp })
     }
+}
+
+/// Distinguishes null from an absent field.
+fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    deserializer: D,
+) -> Result<Option<T>, D::Error> {
+    T::deserialize(deserializer).map(Some)
 }
 
 pub(super) fn idempotency_key(headers: &HeaderMap) -> Result<Option<Bytes>, ApiError> {
@@ -141,16 +153,21 @@ pub(super) async fn produce(
     }
     let _reserved = body::reserve(&connection, records.len()).await?;
     let deadline = Instant::now() + TIMEOUT;
-    let known = api.broker.catalog().topic(&topic).map(|topic| topic.partitions);
+    let known =
+        api.broker.catalog().topic(&topic).map(|it| (it.partitions, it.config.key_partitioner));
     let is_new =
         |count| records.iter().any(|record| record.partition.is_some_and(|index| index >= count));
-    let partitions = match known.filter(|count| !is_new(*count)) {
-        Some(count) => count,
+    let (partitions, partitioner) = match known.filter(|(count, _)| !is_new(*count)) {
+        Some(known) => known,
         // This node's metadata may lag behind a change that the caller has just made.
         None => {
             let request = v1::DescribeTopicRequest { name: topic.clone(), local: false };
             let described = api.broker.call(&context, request, deadline).await?;
-            described.topic.map_or(1, |topic| topic.partitions.len() as u32)
+            let topic = described.topic.unwrap_or_default();
+            (
+                topic.partitions.len().max(1) as u32,
+                Partitioner::from_name(&topic.partitioner).unwrap_or_default(),
+            )
         }
     };
     let idempotency_key = idempotency_key(&headers)?;
@@ -160,7 +177,7 @@ pub(super) async fn produce(
     };
     let (mut targets, mut converted) = (Vec::new(), Vec::new());
     for (index, record) in records.into_iter().enumerate() {
-        let by_key = record.key.as_ref().map(|key| partition_for_key(&key.0, partitions));
+        let by_key = record.key.as_ref().map(|key| partitioner.partition(&key.0, partitions));
         targets.push(record.partition.or(by_key).unwrap_or(unkeyed));
         converted.push(record.convert(index)?);
     }

@@ -6,7 +6,7 @@ use crate::link::Link;
 use crate::source::{Source, TopicInfo, Topology};
 use ottla_metadata::controller::{MirrorAction, SourceTopic};
 use ottla_metadata::image::Image;
-use ottla_metadata::records::StopReason;
+use ottla_metadata::records::{FeatureLevel, StopReason};
 use ottla_proto::{PartitionId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -74,8 +74,14 @@ async fn update(
     image: &Image,
     name: &str,
     topic: &TopicInfo,
-    Options { copied: configs, own: own_configs, .. }: Options,
+    Options { copied: mut configs, own: own_configs, .. }: Options,
 ) -> std::result::Result<(), String> {
+    // Applications expect the index after a failover.
+    if image.feature_level >= FeatureLevel::KEYS_WITH_QUEUES
+        && let Some(local) = image.topic_by_name(name)
+    {
+        local.config.adopt_key_options(&mut configs, &own_configs);
+    }
     if is_current(image, name, topic, &configs) {
         return Ok(());
     }

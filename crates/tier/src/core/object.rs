@@ -13,6 +13,9 @@ use std::ops::Range;
 /// The unit of downloads. A larger batch is a block of its own.
 pub(crate) const BLOCK_BYTES: usize = 1024 * 1024;
 
+/// The same with a key index, whose reads need one batch each.
+const INDEXED_BLOCK_BYTES: usize = 64 * 1024;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Block {
     pub(crate) position: u64,
@@ -63,6 +66,18 @@ pub(crate) struct ObjectBuilder {
 impl ObjectBuilder {
     pub(crate) fn new(id: ObjectId, name: String, cipher: Cipher, from: Offset) -> Self {
         Self { id, name, cipher, parts: Vec::new(), index: Index::default(), until: from, bytes: 0 }
+    }
+
+    /// Adds the batches of a topic with a key index, as several blocks.
+    pub(crate) fn push_indexed(&mut self, batches: &Bytes) {
+        let mut start = 0;
+        for (_, range) in batch_headers(batches).flatten() {
+            if start < range.start && range.end - start > INDEXED_BLOCK_BYTES {
+                self.push(batches.slice(start..range.start));
+                start = range.start;
+            }
+        }
+        self.push(batches.slice(start..));
     }
 
     /// Adds a block. Its first batch may start below [`Self::until`].

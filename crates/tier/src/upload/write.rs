@@ -151,7 +151,10 @@ fn build(
         if batches.is_empty() {
             break;
         }
-        builder.push(batches);
+        match log.config().key_index {
+            Some(_) => builder.push_indexed(&batches),
+            None => builder.push(batches),
+        }
     }
     let aborted = log.aborted_transactions(from, builder.until)?;
     Ok(builder.finish(&aborted))

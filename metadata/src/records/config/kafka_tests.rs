@@ -89,7 +89,7 @@ fn every_option_can_be_set_to_its_default_and_deleted() {
 fn a_new_topic_describes_the_options_of_kafka_4() {
     let mut described = TopicConfig::default().describe(Some(1));
     described.retain(|entry| {
-        !["deletion.protection", "durability", "key.expiry.enable", "key.index"]
+        !["deletion.protection", "durability", "key.expiry.enable", "key.index", "key.partitioner"]
             .contains(&entry.info.name)
     });
     assert_eq!(described.len(), KAFKA_4.len());

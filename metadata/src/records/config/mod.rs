@@ -31,14 +31,14 @@ pub use describe::OptionEntry;
 pub use error::ConfigError;
 pub use ignored::{IgnoredOption, ignored_option};
 pub use info::OptionInfo;
-pub use keys::{KEY_INDEX, KEY_OPTIONS, KeyIndex};
+pub use keys::{KEY_INDEX, KEY_OPTIONS, KEY_PARTITIONER, KeyIndex};
 pub use node::{NodeOptions, node_option, node_options};
 pub use node_value::{MAX_NODE_MEMORY_BYTES, MAX_NODE_MS, NodeDefault, NodeOption, NodeValue};
 pub use quotas::{ClientQuotas, Quota};
 pub use tiering::{enables_tiering, is_discardable, is_kafka_option};
 pub use values::{CleanupPolicy, CompressionType, Durability, LogFilter, Ratio, TimestampType};
 
-use ottla_proto::{MAX_BATCH_BYTES, STANDARD_BATCH_BYTES};
+use ottla_proto::{MAX_BATCH_BYTES, Partitioner, STANDARD_BATCH_BYTES};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
@@ -192,11 +192,16 @@ options! {
     flush_ms: u64 = "flush.ms", MAX_LONG, 0, MAX_LONG;
     /// The bytes of log per index entry.
     index_interval_bytes: u32 = "index.interval.bytes", 4096, 0, i32::MAX.unsigned_abs();
-    /// Allows retention on a topic with a key index, although it makes old keys absent again.
+    /// Allows retention on a topic with a key index, or turning on its compaction. Both delete the
+    /// history of keys.
     key_expiry_enable: bool = "key.expiry.enable", false, false, true;
     /// Whether records can be read by key, and appended on condition of a key's version. It shows
     /// `checking` until the keys of existing records are known to be in the right partitions.
     key_index: KeyIndex = "key.index", KeyIndex::Off, KeyIndex::Off, KeyIndex::On;
+    /// How keys are assigned to partitions: by the default of Java, librdkafka or sarama. Ottla's
+    /// clients follow it, and a key index enforces it.
+    key_partitioner: Partitioner = "key.partitioner", Partitioner::Murmur2, Partitioner::Murmur2,
+        Partitioner::Fnv1a;
     /// With tiered storage, uploaded segments are deleted from disk while the rest has at least this
     /// size. -2 means retention.bytes, and -1 no limit.
     local_retention_bytes: i64 = "local.retention.bytes", INHERITED, INHERITED, i64::MAX;

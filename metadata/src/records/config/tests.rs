@@ -35,6 +35,7 @@ fn defaults_are_kafkas_but_for_safety() {
             "index.interval.bytes=4096 Default",
             "key.expiry.enable=false Default",
             "key.index=false Default",
+            "key.partitioner=murmur2 Default",
             "local.retention.bytes=-2 Default",
             "local.retention.ms=-2 Default",
             "max.compaction.lag.ms=9223372036854775807 Default",

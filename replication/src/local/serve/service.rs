@@ -6,7 +6,7 @@ use crate::local::serve::{hashes, push, read};
 use crate::local::state::partition::Message;
 use crate::local::state::session::Session;
 use crate::local::state::wire;
-use crate::local::{Context, quiesce};
+use crate::local::{Context, indexer, quiesce};
 use futures::future::join_all;
 use ottla_grpc::{Answers, answer};
 use ottla_metadata::controller::MAX_LEADER_MOVES;
@@ -14,7 +14,8 @@ use ottla_proto::internal::v1::replicate_request::Message as Body;
 use ottla_proto::internal::v1::replication_service_server::ReplicationService;
 use ottla_proto::internal::v1::{
     Follow, HashRecordsRequest, HashRecordsResponse, Hello, HoldWritesRequest, HoldWritesResponse,
-    ReadReplicaRequest, ReadReplicaResponse, ReplicateRequest, ReplicateResponse,
+    ReadKeyIndexRequest, ReadKeyIndexResponse, ReadReplicaRequest, ReadReplicaResponse,
+    ReplicateRequest, ReplicateResponse,
 };
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{
@@ -93,6 +94,17 @@ impl ReplicationService for ReplicationRpc {
             .and_then(|id| self.context.partition(id))
             .ok_or_else(unreadable)?;
         hashes::read(&partition, offset, max_bytes).await.map(Response::new).ok_or_else(unreadable)
+    }
+
+    async fn read_key_index(
+        &self,
+        request: Request<ReadKeyIndexRequest>,
+    ) -> Result<Response<ReadKeyIndexResponse>, Status> {
+        let request = request.into_inner();
+        if request.cluster_id != self.context.cluster_id {
+            return Err(wrong_cluster(&self.context, "the caller", &request.cluster_id).into());
+        }
+        Ok(Response::new(indexer::peers::serve(&self.context, request).await?))
     }
 
     async fn read_replica(

@@ -2,6 +2,7 @@
 
 mod followers;
 mod gate;
+mod key_index;
 mod published;
 pub(crate) mod traced;
 
@@ -149,6 +150,9 @@ pub(crate) struct Partition {
     pub(crate) indexing: tokio::sync::Mutex<()>,
     /// Why the key index keeps failing to advance.
     pub(crate) index_error: Mutex<Option<String>>,
+    /// Since when the key index has been trying to reach a high watermark.
+    pub(crate) index_behind_since: Mutex<Option<tokio::time::Instant>>,
+    index_gate: Mutex<key_index::IndexGate>,
     /// The last epoch in which this replica asked to stop leading, because its log has a gap.
     pub(crate) resigned_in: Mutex<Option<LeaderEpoch>>,
     /// The leader epoch when this process got the replica.
@@ -190,6 +194,8 @@ impl Partition {
             traced: Traced::default(),
             indexing: Default::default(),
             index_error: Mutex::default(),
+            index_behind_since: Mutex::default(),
+            index_gate: Mutex::default(),
             resigned_in: Mutex::default(),
             holes: Mutex::default(),
             divergence: Mutex::default(),
@@ -212,7 +218,15 @@ impl Partition {
         *self.config.lock()
     }
 
-    pub(crate) fn set_view(&self, view: View, remote: Option<Arc<RemoteLog>>) {
+    /// With `awaits_indexes`, followers need a current key index to join the ISR.
+    pub(crate) fn set_view(
+        &self,
+        mut view: View,
+        remote: Option<Arc<RemoteLog>>,
+        awaits_indexes: bool,
+    ) {
+        let mut gate = self.index_gate.lock();
+        gate.apply(&mut view, awaits_indexes);
         self.remote.lock().clone_from(&remote);
         self.directive.send_replace(Directive::Run(Arc::new(view), remote));
     }

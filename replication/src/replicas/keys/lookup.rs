@@ -7,21 +7,26 @@ use crate::local::state::partition::Partition;
 use crate::replicas::{Replicas, offline};
 use crate::{FetchOptions, Isolation, ReplicaStatus};
 use bytes::Bytes;
+use futures::FutureExt as _;
 use ottla_commitlog::Direction::{self, NewestFirst, OldestFirst};
 use ottla_commitlog::format::KeyCondition;
 use ottla_commitlog::{KeyIndexStatus, KeyOffsets};
 use ottla_proto::v1::{self, ErrorReason};
 use ottla_proto::{ApiError, LeaderEpoch, Offset};
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 /// How long a request waits for the index, before it fails with the progress.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A page ends early once its downloads have taken this long.
-const DOWNLOADS_TIME: Duration = Duration::from_secs(1);
+/// A page ends early once it has taken this long.
+const PAGE_TIME: Duration = Duration::from_secs(1);
+
+const CONCURRENT_DOWNLOADS: usize = 16;
 
 const ALL: Range<Offset> = 0..Offset::MAX;
 
@@ -30,6 +35,8 @@ pub(super) struct Lookup<'a> {
     index: Indexer<'a>,
     epoch: LeaderEpoch,
     deadline: Instant,
+    /// Records below this offset have turned out to be missing.
+    missing_to: AtomicU64,
 }
 
 impl<'a> Lookup<'a> {
@@ -44,7 +51,7 @@ impl<'a> Lookup<'a> {
         if context.images.borrow().remote.restoring.contains(&target.id) {
             return Err(index.unavailable("the partition is being restored"));
         }
-        Ok(Self { replicas, index, epoch, deadline })
+        Ok(Self { replicas, index, epoch, deadline, missing_to: 0.into() })
     }
 
     /// Fails once the leadership has ended, after which the log may have changed.
@@ -139,6 +146,7 @@ impl<'a> Lookup<'a> {
                 .map_err(|error| index.unavailable(error))?;
             // Damage may have set the index back.
             if let Some(found) = found.filter(|it| it.indexed_to >= goal) {
+                self.missing_to.fetch_max(found.sparse_to, Relaxed);
                 return Ok(found);
             }
         }
@@ -148,12 +156,14 @@ impl<'a> Lookup<'a> {
     async fn read(&self, mut page: Page) -> Result<Page, ApiError> {
         let Indexer { context, partition, log, threads } = self.index;
         let failed = |error: String| offline(&context.name(partition.id), &error);
-        let started = Instant::now();
+        let (started, mut pool, mut prefetched) =
+            (Instant::now(), &threads.requests, BTreeSet::new());
         while let Some(offset) =
-            page.next().filter(|_| page.records.is_empty() || started.elapsed() < DOWNLOADS_TIME)
+            page.next().filter(|_| page.records.is_empty() || started.elapsed() < PAGE_TIME)
         {
             let mut downloaded = None;
             if offset < log.bounds().start {
+                self.prefetch(&page, &mut prefetched);
                 let (wait, isolation) = (Duration::ZERO, Isolation::ReadUncommitted);
                 let options = FetchOptions {
                     topic: "",
@@ -180,12 +190,35 @@ impl<'a> Lookup<'a> {
                 }
             }
             let log = Arc::clone(log);
-            let filled = threads.requests.run(move || page.fill(&log, downloaded)).await;
+            let filled = pool.run(move || page.fill(&log, downloaded)).await;
+            pool = &threads.histories;
             page = filled
                 .map_err(|lost| failed(lost.to_string()))?
                 .map_err(|error| failed(error.to_string()))?;
         }
+        self.missing_to.fetch_max(page.missing_to, Relaxed);
         Ok(page)
+    }
+
+    /// Starts the downloads of a page's next records. The storage keeps their results.
+    fn prefetch(&self, page: &Page, finished: &mut BTreeSet<Offset>) {
+        let Indexer { context, partition, log, .. } = self.index;
+        let Some((storage, remote)) = context.remote.as_ref().zip(partition.remote()) else {
+            return;
+        };
+        let evicted = remote.start..remote.end.min(log.bounds().start);
+        for &offset in
+            page.pending.iter().take(CONCURRENT_DOWNLOADS).filter(|it| evicted.contains(it))
+        {
+            if !finished.contains(&offset)
+                && storage
+                    .read(partition.id, &remote, offset..evicted.end, 1)
+                    .now_or_never()
+                    .is_some()
+            {
+                finished.insert(offset);
+            }
+        }
     }
 
     /// The key's last record below the returned offset, which is at least the high watermark.
@@ -246,7 +279,12 @@ impl<'a> Lookup<'a> {
             version,
             records,
             next,
-            cleaned_to: self.index.partition.log_start().max(self.index.log.cleaned_to()),
+            cleaned_to: self
+                .index
+                .partition
+                .log_start()
+                .max(self.index.log.cleaned_to())
+                .max(self.missing_to.load(Relaxed)),
         };
         let (Some(latest), _) = self.latest(key).await? else {
             return Ok(finish(None, Vec::new(), None));

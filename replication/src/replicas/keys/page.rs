@@ -9,6 +9,11 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 /// Each record costs a read of its whole batch.
 const MAX_SCANNED_BYTES: usize = 16 * 1024 * 1024;
 
+/// The uncompressed bytes after which a page gives up its thread. A batch counts at least as one read
+/// of a slow disk.
+const STEP_BYTES: usize = 256 * 1024;
+const MIN_BATCH_COST: usize = 4096;
+
 /// The memory of a record or a header, apart from its bytes.
 const OVERHEAD_BYTES: usize = 64;
 
@@ -16,6 +21,8 @@ pub(super) struct Page {
     /// The offsets that are still to be read, in the order of the page.
     pub(super) pending: VecDeque<Offset>,
     pub(super) records: Vec<v1::ConsumedRecord>,
+    /// The offset after the last indexed record that the log no longer has.
+    pub(super) missing_to: Offset,
     free_bytes: usize,
     scanned: usize,
 }
@@ -27,6 +34,7 @@ impl Page {
             records: Vec::new(),
             free_bytes: max_bytes.max(1),
             scanned: 0,
+            missing_to: 0,
         }
     }
 
@@ -50,30 +58,32 @@ impl Page {
         fits
     }
 
-    /// Reads on until an offset is below the local log. `downloaded` starts with the next batch.
+    /// Reads for one step, or until an offset is below the local log. `downloaded` starts with the next batch.
     pub(super) fn fill(
         mut self,
         log: &Log,
         mut downloaded: Option<Bytes>,
     ) -> Result<Self, LogError> {
-        while let Some(offset) = self.next() {
+        let mut cost = 0;
+        while let Some(offset) = self.next().filter(|_| cost < STEP_BYTES) {
             match downloaded.take().map_or_else(|| log.read(offset, Offset::MAX, 1), Ok) {
                 Err(LogError::OutOfRange { start, .. }) if offset < start => break,
-                batches => self.take_from(&batches?)?,
+                batches => cost += self.take_from(&batches?)?,
             }
         }
         Ok(self)
     }
 
-    /// Takes the pending records of the first batch. Compaction may have removed some.
-    fn take_from(&mut self, batches: &Bytes) -> Result<(), LogError> {
+    /// Takes the pending records of the first batch. Compaction may have removed some. Returns its cost.
+    fn take_from(&mut self, batches: &Bytes) -> Result<usize, LogError> {
         let header = BatchHeader::parse(batches)?;
         let offsets = header.base_offset..header.next_offset();
         let selected =
             BTreeSet::from_iter(self.pending.iter().copied().take_while(|it| offsets.contains(it)));
-        let mut found = BTreeMap::new();
+        let (mut found, mut decoded) = (BTreeMap::new(), 0);
         for record in decode_records(&batches.slice(..header.total_len())) {
             let record = record?;
+            decoded += OVERHEAD_BYTES + record.value.as_ref().map_or(0, Bytes::len);
             let is_last = Some(&record.offset) >= selected.last();
             found.extend(selected.contains(&record.offset).then_some((record.offset, record)));
             if is_last {
@@ -81,12 +91,17 @@ impl Page {
             }
         }
         self.scanned += header.total_len();
+        let missing = selected.iter().rfind(|it| !found.contains_key(it));
+        self.missing_to = self.missing_to.max(missing.map_or(0, |it| it + 1));
+        // The whole batch may have been decompressed for its first records.
+        let count = selected.last().map_or(1, |it| (it - header.base_offset) as usize + 1);
+        let cost = (decoded / count).saturating_mul(header.record_count as usize);
         while let Some(offset) = self.pending.front().filter(|it| offsets.contains(it))
             && found.remove(offset).is_none_or(|record| self.push(detach(&record, &header)))
         {
             self.pending.pop_front();
         }
-        Ok(())
+        Ok(cost.max(header.total_len()).clamp(MIN_BATCH_COST, STEP_BYTES))
     }
 }
 

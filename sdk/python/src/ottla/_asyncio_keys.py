@@ -30,11 +30,17 @@ class AsyncKeyedTopic:
         start: int | None = None,
         reverse: bool = False,
         page_size: int = MAX_PAGE_RECORDS,
+        allow_incomplete: bool | None = None,
     ) -> AsyncIterator[Record]:
-        """Yields the key's records, oldest first unless `reverse`. `start` is an inclusive offset."""
+        """Yields the key's records, oldest first unless `reverse`. `start` is an inclusive offset.
+
+        If records may have been deleted, it logs a warning. With `allow_incomplete=False`, it raises
+        `OffsetOutOfRangeError` instead.
+        """
         require_positive(page_size=page_size)
         while True:
             page = await self._call(self._core.read(key, start, reverse, page_size))
+            self._core.check_history(page, allow_incomplete)
             for record in page.records:
                 yield record
             if (start := page.next_offset) is None:
@@ -71,9 +77,13 @@ class AsyncKeyedTopic:
         initial: S,
         apply: Callable[[S, Record], S],
         decide: Callable[[S], Decision],
+        *,
+        snapshot_version: int | None = None,
+        allow_incomplete: bool = False,
     ) -> Appended | None:
         """Decides on all of the key's records. See `KeyedTopic.update_from_history`."""
-        update, projection = Update(self._core, key), Projection(initial, apply)
+        update = Update(self._core, key)
+        projection = Projection(initial, apply, snapshot_version, allow_incomplete)
         while not update.is_done:
             if projection.advance(await self._call(self._core.read(key, projection.start))):
                 request = update.encode(

@@ -235,7 +235,11 @@ class Cluster:
                     metadata={"topic_id_now": topic.topic_id.hex()},
                 )
             count = len(topic.partitions)
-            partition = partition_for_key(target, count) if isinstance(target, bytes) else target
+            partition = (
+                partition_for_key(target, count, topic.partitioner)
+                if isinstance(target, bytes)
+                else target
+            )
             if partition >= count:
                 raise NotFoundError(
                     f"topic `{name}` has no partition {partition}", reason="UNKNOWN_PARTITION"

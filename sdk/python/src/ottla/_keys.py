@@ -6,8 +6,9 @@ from typing import NamedTuple, TypeVar
 
 from ._clock import monotonic
 from ._cluster import Cluster
-from ._errors import ConflictError, OttlaError
+from ._errors import ConflictError, OffsetOutOfRangeError, OttlaError
 from ._partitioner import partition_for_key
+from ._promise import log
 from ._sender import MAX_EPOCH
 from ._topic_writer import METADATA_MAX_AGE
 from ._types import Appended, ProducerRecord, Record, encode, encode_headers
@@ -26,6 +27,15 @@ class Page(NamedTuple):
     records: list[Record]
     version: int | None
     next_offset: int | None
+    cleaned_offset: int
+    is_complete: bool
+
+    def incomplete_error(self) -> OffsetOutOfRangeError:
+        return OffsetOutOfRangeError(
+            f"the key's history may lack records below offset {self.cleaned_offset}: "
+            "start after that, or pass allow_incomplete=True",
+            metadata={"cleaned_offset": str(self.cleaned_offset)},
+        )
 
 
 def encode_key(key: Key) -> bytes:
@@ -86,6 +96,16 @@ class KeysCore:
     def __init__(self, cluster: Cluster, producers: ProducerPool, topic: str) -> None:
         self.cluster, self._producers, self._topic = cluster, producers, topic
         self._topic_id = b""
+        self._has_warned = False
+
+    def check_history(self, page: Page, allow_incomplete: bool | None) -> None:
+        if page.is_complete or allow_incomplete:
+            return
+        if allow_incomplete is not None:
+            raise page.incomplete_error()
+        if not self._has_warned:
+            self._has_warned = True
+            log.warning("topic %s: %s", self._topic, page.incomplete_error())
 
     async def get(self, key: Key) -> Record | None:
         page = await self.read(key, None, reverse=True, limit=1)
@@ -114,6 +134,8 @@ class KeysCore:
             [Record(self._topic, page.partition, it) for it in page.records],
             page.version if page.HasField("version") else None,
             page.next_offset if page.HasField("next_offset") else None,
+            page.cleaned_offset,
+            (0 if reverse else start or 0) >= page.cleaned_offset,
         )
 
     async def append(self, request: AppendRequest) -> Appended:
@@ -160,10 +182,8 @@ class KeysCore:
             raise
         count = len(topic.partitions)
         # The node rejects an append with several.
-        if (
-            len(partitions := {partition_for_key(it, count) for it in keys} or set(range(count)))
-            == 1
-        ):
+        hashed = {partition_for_key(it, count, topic.partitioner) for it in keys}
+        if len(partitions := hashed or set(range(count))) == 1:
             request.partition = partitions.pop()
 
     async def _on_response(self, response: AppendResponse | ReadKeyResponse) -> None:

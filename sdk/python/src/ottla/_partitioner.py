@@ -1,13 +1,21 @@
-"""The partitioner of Kafka's Java client, which all Ottla clients use."""
+"""The default partitioners of Java, librdkafka and sarama."""
 
 import struct
+import zlib
 
 _M = 0x5BD1E995
 _MASK = 0xFFFFFFFF
 
 
-def partition_for_key(key: bytes, partitions: int) -> int:
-    """Returns the partition of a key, by its murmur2 hash."""
+def partition_for_key(key: bytes, partitions: int, partitioner: str = "murmur2") -> int:
+    """Returns the partition of a key. `partitioner` is the topic's option `key.partitioner`."""
+    if partitioner == "crc32":
+        return zlib.crc32(key) % partitions
+    if partitioner == "fnv1a":
+        state = 0x811C9DC5
+        for byte in key:
+            state = (state ^ byte) * 0x01000193 & _MASK
+        return min(state, 2**32 - state) % partitions
     length = len(key)
     state = 0x9747B28C ^ length
     for word in struct.unpack_from(f"<{length >> 2}I", key):

@@ -29,11 +29,17 @@ class KeyedTopic:
         start: int | None = None,
         reverse: bool = False,
         page_size: int = MAX_PAGE_RECORDS,
+        allow_incomplete: bool | None = None,
     ) -> Iterator[Record]:
-        """Yields the key's records, oldest first unless `reverse`. `start` is an inclusive offset."""
+        """Yields the key's records, oldest first unless `reverse`. `start` is an inclusive offset.
+
+        If records may have been deleted, it logs a warning. With `allow_incomplete=False`, it raises
+        `OffsetOutOfRangeError` instead.
+        """
         require_positive(page_size=page_size)
         while True:
             page = self._call(self._core.read(key, start, reverse, page_size))
+            self._core.check_history(page, allow_incomplete)
             yield from page.records
             if (start := page.next_offset) is None:
                 return
@@ -77,12 +83,21 @@ class KeyedTopic:
         initial: S,
         apply: Callable[[S, Record], S],
         decide: Callable[[S], Iterable[ProducerRecord]],
+        *,
+        snapshot_version: int | None = None,
+        allow_incomplete: bool = False,
     ) -> Appended | None:
         """Like `update`, but `apply` first folds the key's records into a deep copy of `initial`.
 
         After a conflict, only the new records are applied, so `decide` must not change the state.
+
+        Args:
+            snapshot_version: `initial` already includes the records up to this offset.
+            allow_incomplete: Folds the remaining records if some may have been deleted, instead of
+                raising `OffsetOutOfRangeError`.
         """
-        update, projection = Update(self._core, key), Projection(initial, apply)
+        update = Update(self._core, key)
+        projection = Projection(initial, apply, snapshot_version, allow_incomplete)
         while not update.is_done:
             if projection.advance(self._call(self._core.read(key, projection.start))):
                 request = update.encode(decide(projection.state), projection.version)

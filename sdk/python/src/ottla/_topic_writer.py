@@ -42,6 +42,7 @@ class TopicWriter:
         self._name, self._sender, self._linger = name, sender, linger
         self._max_batch_bytes = self._batch_bytes = batch_bytes
         self._lanes: list[Lane] = []
+        self._partitioner = ""
         # Records that wait for metadata, and all later ones.
         self._waiting: list[PendingRecord] = []
         self._loader: asyncio.Task[None] | None = None
@@ -75,7 +76,7 @@ class TopicWriter:
             if not 0 <= number < len(self._lanes):
                 return False
         elif record.key is not None:
-            number = partition_for_key(record.key, len(self._lanes))
+            number = partition_for_key(record.key, len(self._lanes), self._partitioner)
         else:
             number = self._keyless
             if number is None or not 0 < self._lanes[number].queued_bytes < self._batch_bytes:
@@ -156,6 +157,7 @@ class TopicWriter:
             return error
         if self._lanes and self._lanes[0].state.topic_id != topic.topic_id:
             await self._leave_deleted_topic()
+        self._partitioner = topic.partitioner
         added = topic.partitions[len(self._lanes) :]
         self._lanes += [Lane(SequenceState(topic.topic_id)) for _ in added]
         self._batch_bytes = min(self._max_batch_bytes, topic.max_message_bytes or self._batch_bytes)

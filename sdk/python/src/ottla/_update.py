@@ -9,7 +9,7 @@ from typing import Generic, TypeVar
 
 from ._clock import monotonic
 from ._cluster import backoff
-from ._errors import ConflictError
+from ._errors import ConflictError, OffsetOutOfRangeError
 from ._keys import Key, KeysCore, Page, encode_append, encode_key
 from ._types import Appended, ProducerRecord, Record
 from .v1.key_service_pb2 import AppendRequest
@@ -44,7 +44,15 @@ class Update:
 class Projection(Generic[S]):
     """The state of a key, from its records before `start`."""
 
-    def __init__(self, initial: S, apply: Callable[[S, Record], S]) -> None:
+    def __init__(
+        self,
+        initial: S,
+        apply: Callable[[S, Record], S],
+        snapshot_version: int | None,
+        allow_incomplete: bool,
+    ) -> None:
+        self._first = 0 if snapshot_version is None else snapshot_version + 1
+        self._allow_incomplete = allow_incomplete
         self._initial, self._apply = initial, apply
         self._reset()
 
@@ -52,17 +60,19 @@ class Projection(Generic[S]):
         # `apply` may change the state in place.
         self.state = deepcopy(self._initial)
         self.version: int | None = None
-        self.start = 0
+        self.start = self._first
 
     def advance(self, page: Page) -> bool:
         """Applies the page that starts at `start`, and returns whether the state is current."""
+        if not (page.is_complete or self._allow_incomplete):
+            raise page.incomplete_error()
+        end = 0 if page.version is None else page.version + 1
+        if self._first > max(end, page.cleaned_offset):
+            raise OffsetOutOfRangeError("the snapshot is newer than the key's last record")
         if self.version is not None and (page.version is None or page.version < self.version):
             # The records that were applied have been deleted.
             self._reset()
             return False
         self.state, self.version = reduce(self._apply, page.records, self.state), page.version
-        if page.next_offset is not None:
-            self.start = page.next_offset
-        elif page.version is not None:
-            self.start = page.version + 1
+        self.start = max(self._first, end if page.next_offset is None else page.next_offset)
         return page.next_offset is None

@@ -1,6 +1,6 @@
 import { abortable, backoff, checkSignal, type Cancellable } from "../async.js";
 import type { Cluster, Route } from "../cluster.js";
-import { ConflictError, OttlaError } from "../errors.js";
+import { ConflictError, OffsetOutOfRangeError, OttlaError } from "../errors.js";
 import { KeyService } from "../generated/ottla/v1/key_service_pb.js";
 import { withToJson } from "../json.js";
 import { partitionForKey } from "../producer/partitioner.js";
@@ -21,6 +21,15 @@ export interface HistoryOptions extends Cancellable {
   from?: bigint;
   /** Records per request. Default: 1,000, which is the most that a node returns. */
   pageSize?: number;
+  /** If records may have been deleted, false throws `OffsetOutOfRangeError`. Default: a warning. */
+  allowIncomplete?: boolean;
+}
+
+export interface FoldOptions extends Cancellable {
+  /** The initial state is a snapshot that includes the records up to this offset. */
+  snapshotVersion?: bigint;
+  /** Folds the remaining records if some may have been deleted. Default: `OffsetOutOfRangeError`. */
+  allowIncomplete?: boolean;
 }
 
 /** Returns the records to append. It runs again after each conflict, so avoid side effects. */
@@ -38,6 +47,7 @@ interface Page {
   records: ConsumedRecord[];
   version: Version;
   next: bigint | undefined;
+  cleanedOffset: bigint;
 }
 
 /**
@@ -49,6 +59,7 @@ interface Page {
  */
 export class KeyedTopic {
   #topicId?: Uint8Array;
+  #hasWarned = false;
 
   /** @internal */
   constructor(
@@ -60,7 +71,12 @@ export class KeyedTopic {
   /** Returns the key's latest record, which may be a tombstone. Its offset is the key's version. */
   async get(key: Key, { signal, ...rest }: Cancellable = {}): Promise<ConsumedRecord | undefined> {
     rejectUnknown(rest);
-    const page = await this.#read(encodeKey(key), { newestFirst: true, pageSize: 1, signal });
+    const page = await this.#read(encodeKey(key), {
+      newestFirst: true,
+      pageSize: 1,
+      allowIncomplete: true,
+      signal,
+    });
     return page.records[0];
   }
 
@@ -153,18 +169,24 @@ export class KeyedTopic {
     key: Key,
     reducer: Reducer<S>,
     decide: Decide<S>,
-    options: Cancellable = {},
+    { snapshotVersion, allowIncomplete = false, ...options }: FoldOptions = {},
   ): Promise<Appended | undefined> {
     const bytes = encodeKey(key);
     let state = reducer.initial();
-    let from = 0n;
+    if (snapshotVersion !== undefined) requireOffset("snapshotVersion", snapshotVersion);
+    const first = (snapshotVersion ?? -1n) + 1n;
+    let from = first;
     return this.#retryConflicts(bytes, options, async () => {
       for (;;) {
-        const { records, version, next } = await this.#read(bytes, { ...options, from });
-        const end = version === null ? 0n : version + 1n;
+        const page = await this.#read(bytes, { ...options, from, allowIncomplete });
+        const { records, version, next } = page;
+        let end = version === null ? 0n : version + 1n;
+        if (end < first && page.cleanedOffset < first)
+          throw new OffsetOutOfRangeError("the snapshot is newer than the key's last record");
+        if (end < first) end = first;
         if (end < from) {
           // The records that were applied have been deleted.
-          [state, from] = [reducer.initial(), 0n];
+          [state, from] = [reducer.initial(), first];
           continue;
         }
         for (const record of records) state = await reducer.apply(state, record);
@@ -197,7 +219,7 @@ export class KeyedTopic {
   }
 
   async #read(key: Buffer, options: HistoryOptions): Promise<Page> {
-    const { newestFirst, from, pageSize = 1_000, signal, ...rest } = options;
+    const { newestFirst, from, pageSize = 1_000, allowIncomplete, signal, ...rest } = options;
     rejectUnknown(rest);
     requireIntegers(1, { pageSize });
     if (from !== undefined) requireOffset("from", from);
@@ -210,8 +232,16 @@ export class KeyedTopic {
       maxRecords: pageSize,
     });
     const page = await this.#call(sent, this.#route(key), signal).catch(throwDefinite);
+    const { cleanedOffset } = page;
+    if (!allowIncomplete && (newestFirst ? 0n : (from ?? 0n)) < cleanedOffset) {
+      const message = `a history in ${this.topic} may lack records below offset ${cleanedOffset}: start after that, or set \`allowIncomplete\``;
+      const metadata = { cleaned_offset: String(cleanedOffset) };
+      if (allowIncomplete === false) throw new OffsetOutOfRangeError(message, { metadata });
+      if (!this.#hasWarned) this.cluster.log.warn(message);
+      this.#hasWarned = true;
+    }
     const records = page.records.map((it) => new ConsumedRecord(this.topic, page.partition, it));
-    return { records, version: page.version ?? null, next: page.nextOffset };
+    return { records, version: page.version ?? null, next: page.nextOffset, cleanedOffset };
   }
 
   /**
@@ -225,9 +255,9 @@ export class KeyedTopic {
     checkSignal(signal);
     const since = performance.now() - (this.#topicId ? PARTITION_COUNT_MAX_AGE_MS : 0);
     const lookup = this.cluster.topics.get(this.topic, since);
-    const { partitions } = await abortable(lookup, signal).catch(throwDefinite);
+    const { partitions, partitioner } = await abortable(lookup, signal).catch(throwDefinite);
     const found = records.flatMap(({ key }) =>
-      key ? partitionForKey(key, partitions.length) : [],
+      key ? partitionForKey(key, partitions.length, partitioner) : [],
     );
     return new Set(found).size === 1 ? found[0] : undefined;
   }
@@ -235,9 +265,11 @@ export class KeyedTopic {
   /** Hashes a key for each attempt, because the cached partition count may be stale. */
   #route(target: Uint8Array | number): Route {
     return async (since) => {
-      const { partitions } = await this.cluster.topics.get(this.topic, since);
+      const { partitions, partitioner } = await this.cluster.topics.get(this.topic, since);
       const partition =
-        typeof target === "number" ? target : partitionForKey(target, partitions.length);
+        typeof target === "number"
+          ? target
+          : partitionForKey(target, partitions.length, partitioner);
       return this.cluster.leader(this.topic, partition, this.#topicId)(since);
     };
   }

@@ -14,6 +14,7 @@ import type { Position } from "../record.js";
 import { toError } from "../status.js";
 import { requireIntegers, requireName } from "../validate.js";
 import { unwatchAtExit, watchAtExit } from "./exit.js";
+import { partitionForKey } from "./partitioner.js";
 import type { Compression } from "./record-batch.js";
 import { prepareRecord, type SendOptions, type WaitOptions } from "./send-options.js";
 import { Sender, type Identity, type PendingRecord, type SenderContext } from "./sender.js";
@@ -41,6 +42,7 @@ class Topic {
   /** Another topic has this name now, so the senders must return their records. */
   isRecreated = false;
   partitions = 0;
+  partitioner = "";
   batchBytes = 0;
   refreshAt = 0;
   /** Records without a key fill one batch at a time. */
@@ -126,7 +128,7 @@ export class Accumulator {
     const { partition, signal } = options;
     checkSignal(signal);
     if (this.#isClosed) throw new ClosedError("the producer or its transaction has ended");
-    const { bytes, keyHash } = prepareRecord(value, options, this.cluster.log);
+    const { bytes, key } = prepareRecord(value, options, this.cluster.log);
     if (this.#buffered >= this.settings.bufferBytes) {
       throw new BufferFullError("the producer's buffer is full: await `enqueue` for backpressure", {
         retriable: true,
@@ -137,14 +139,14 @@ export class Accumulator {
       if (++this.#topicsAdded % MAX_IDLE_TOPICS === 0) this.#evictIdleTopics();
       this.#topics.set(requireName(name), (topic = new Topic(name)));
     }
-    const size = bytes.length + RECORD_OVERHEAD_BYTES;
+    const size = bytes.length + (key?.length ?? 0) + RECORD_OVERHEAD_BYTES;
     const record = {
       bytes,
       size,
       createdAt: performance.now(),
       delivery,
       partition,
-      keyHash,
+      key,
       order: this.#appended++,
     };
     if (!this.#buffered) watchAtExit(this);
@@ -174,13 +176,16 @@ export class Accumulator {
   #route(topic: Topic, record: PendingRecord): void {
     if (
       record.partition === undefined &&
-      record.keyHash === undefined &&
+      record.key === undefined &&
       !topic.senders.get(topic.stickyPartition)?.fits(record, topic.batchBytes)
     ) {
       topic.stickyPartition = Math.floor(Math.random() * topic.partitions);
     }
     const partition =
-      record.partition ?? (record.keyHash ?? topic.stickyPartition) % topic.partitions;
+      record.partition ??
+      (record.key
+        ? partitionForKey(record.key, topic.partitions, topic.partitioner)
+        : topic.stickyPartition % topic.partitions);
     if (partition >= topic.partitions)
       return this.#complete([record], unknownPartition(topic.name, partition));
     let sender = topic.senders.get(partition);
@@ -205,6 +210,7 @@ export class Accumulator {
       this.#failTransaction(error);
       throw error;
     }
+    topic.partitioner = found.partitioner;
     topic.id = found.topicId;
     topic.partitions = found.partitions.length;
     topic.batchBytes = Math.min(this.settings.batchBytes, found.maxMessageBytes || Infinity);

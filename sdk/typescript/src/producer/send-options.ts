@@ -4,7 +4,6 @@ import type { Data, Headers } from "../record.js";
 import type { Serializer } from "../serializer.js";
 import { requireDelay, requireIntegers, requireName } from "../validate.js";
 import { encodeRecord, headerPairs, toBytes } from "./encoding.js";
-import { hashKey } from "./partitioner.js";
 
 const MAX_PRIORITY = 9;
 
@@ -55,7 +54,7 @@ export function prepareRecord(
   value: unknown,
   options: Partial<TypedSendOptions<unknown>>,
   log: Log,
-): { bytes: Buffer; keyHash: number | undefined } {
+): { bytes: Buffer; key: Uint8Array | undefined } {
   const {
     jobId,
     key = jobId ?? null,
@@ -77,6 +76,7 @@ export function prepareRecord(
   const valueBytes = toBytes(serializer ? serializer.encode(value) : (value as Data));
   return {
     bytes: encodeRecord(keyBytes, valueBytes, allHeaders, timestampMs),
-    keyHash: keyBytes ? hashKey(keyBytes) : undefined,
+    // The caller may reuse its buffer before the topic's partitioner is known.
+    key: keyBytes ? (typeof key === "string" ? keyBytes : Buffer.from(keyBytes)) : undefined,
   };
 }

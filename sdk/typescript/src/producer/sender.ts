@@ -25,7 +25,7 @@ export interface PendingRecord {
   /** The position among the calls of the producer. */
   order: number;
   partition: number | undefined;
-  keyHash: number | undefined;
+  key: Uint8Array | undefined;
   /** The memory that the record is charged for. */
   size: number;
   /** The start of the delivery timeout, as a time of `performance.now()`. */

@@ -7,7 +7,7 @@ use crate::quotas::Quota;
 use futures::FutureExt as _;
 use ottla_metadata::image::Topic;
 use ottla_proto::v1::{self, produce_request::Payload};
-use ottla_proto::{ApiError, Leader, PartitionId, partition_for_key};
+use ottla_proto::{ApiError, Leader, PartitionId};
 use prost::Message as _;
 
 /// Each costs a lookup.
@@ -100,10 +100,8 @@ fn partition_of(request: &v1::AppendRequest, topic: &Topic) -> Result<u32, ApiEr
         .filter(|_| request.partition.is_none())
         .filter_map(|it| it.key.as_ref());
     let keys = request.conditions.iter().map(|it| &it.key).chain(written);
-    let mut partitions = request
-        .partition
-        .into_iter()
-        .chain(keys.map(|key| partition_for_key(key, topic.partitions)));
+    let mut partitions =
+        request.partition.into_iter().chain(keys.map(|key| topic.partition_for_key(key)));
     let first = partitions.next().or((topic.partitions == 1).then_some(0));
     let first =
         first.ok_or_else(|| ApiError::invalid("an append without keys needs a partition"))?;

@@ -1,12 +1,13 @@
 //! Conditional appends and reads by key.
 
 mod append;
+pub(crate) mod enable;
 pub(crate) mod placement;
 mod put;
 mod read;
 
 pub use append::Append;
-pub use put::{HISTORY_INCOMPLETE, PutKey};
+pub use put::{HISTORY_INCOMPLETE, ID_REUSED, PutKey};
 
 use crate::operation::Call;
 use ottla_metadata::controller::unknown_topic;

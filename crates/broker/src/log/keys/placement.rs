@@ -3,13 +3,11 @@
 
 use super::find_topic;
 use crate::Broker;
-use crate::log::{FetchParams, ReadFrom};
 use crate::operation::{Call, Operation};
 use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
-use ottla_commitlog::KeySpace;
 use ottla_metadata::controller::Precondition;
 use ottla_metadata::image::{Image, Topic};
-use ottla_metadata::records::{KEY_INDEX, KeyIndex, TopicConfig};
+use ottla_metadata::records::{KEY_INDEX, KeyIndex};
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, Leader, Offset, TopicId};
 use parking_lot::Mutex;
@@ -17,20 +15,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OnceCell;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep};
 
-const CONCURRENT_PARTITIONS: usize = 16;
+pub(super) const CONCURRENT_PARTITIONS: usize = 16;
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How often a topic is checked, at most.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
-
-/// The sample at each end of a partition.
-const SAMPLE_BYTES: usize = 256 * 1024;
-const SAMPLE_RECORDS: u64 = 100;
-
-/// Clients repeat a change that takes longer.
-const SAMPLE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// When a check ended, and its result.
 type Outcome = Arc<OnceCell<(Instant, Result<(), ApiError>)>>;
@@ -82,8 +73,10 @@ async fn check_all(
         ApiError::new(R::KeyIndexUnavailable, message)
     };
     let check = |partition| async move {
-        let found =
-            last_misplaced(broker, topic, partition, deadline).await.map_err(unavailable)?;
+        let found = describe(broker, topic, partition, false, deadline)
+            .await
+            .map_err(unavailable)?
+            .misplaced_offset;
         found.map_or(Ok(()), |offset| Err(misplaced(topic, partition, offset)))
     };
     stream::iter(0..topic.partitions)
@@ -103,7 +96,7 @@ async fn check_all(
     Ok(())
 }
 
-fn misplaced(topic: &Topic, partition: u32, offset: Offset) -> ApiError {
+pub(super) fn misplaced(topic: &Topic, partition: u32, offset: Offset) -> ApiError {
     let alternative = if topic.config.key_index.is_enabled() {
         ", or set key.index=checked to ignore misplaced records"
     } else {
@@ -111,8 +104,8 @@ fn misplaced(topic: &Topic, partition: u32, offset: Offset) -> ApiError {
     };
     let message = format!(
         "topic `{}` cannot have a key index: the key at offset {offset} of partition {partition} belongs \
-         in another partition. Copy the records to a new topic with the partitioner of Kafka's Java \
-         client (in librdkafka, partitioner=murmur2_random){alternative}",
+         in another partition. All keys must follow one key.partitioner and the current partition count: \
+         copy the records to a new topic{alternative}",
         topic.name
     );
     ApiError::new(R::InvalidConfig, message).with("option", KEY_INDEX)
@@ -148,91 +141,57 @@ pub(crate) async fn run(broker: &Broker) {
     }
 }
 
-/// Rejects a request for an index if the oldest or the newest records show a misplaced key. That finds
-/// added partitions and another partitioner before anything changes.
-pub(crate) async fn check_sample(
-    broker: &Broker,
-    request: &v1::AlterTopicConfigRequest,
-) -> Result<(), ApiError> {
-    let enables =
-        |value| TopicConfig::parse([(KEY_INDEX, value)]).is_ok_and(|it| it.key_index.is_enabled());
-    let image = broker.metadata.image();
-    let topic = image
-        .topic_by_name(&request.name)
-        .filter(|it| it.partitions > 1 && !it.config.key_index.is_enabled());
-    let Some(topic) = topic.filter(|_| request.set.get(KEY_INDEX).is_some_and(enables)) else {
-        return Ok(());
-    };
-    let check = |partition| async move {
-        sample(broker, topic, partition)
-            .await
-            .map_or(Ok(()), |offset| Err(misplaced(topic, partition, offset)))
-    };
-    let checks = stream::iter(0..topic.partitions)
-        .map(Ok)
-        .try_for_each_concurrent(CONCURRENT_PARTITIONS, check);
-    // The complete check follows anyway.
-    timeout_at(Instant::now() + SAMPLE_TIMEOUT, checks).await.unwrap_or(Ok(()))
-}
-
-async fn sample(broker: &Broker, topic: &Topic, partition: u32) -> Option<Offset> {
-    let read = |offset| {
-        let params =
-            FetchParams::committed(&topic.name, partition, offset, SAMPLE_BYTES, Duration::ZERO);
-        Box::pin(broker.partitions.records(FetchParams { from: ReadFrom::AnyLeader, ..params }))
-    };
-    let oldest = match read(0).await {
-        Ok(oldest) => oldest,
-        Err(error) => read(error.metadata.get("log_start_offset")?.parse().ok()?).await.ok()?,
-    };
-    let newest = read(oldest.high_watermark.saturating_sub(SAMPLE_RECORDS).max(oldest.next)).await;
-    let space = KeySpace { partition, partitions: topic.partitions };
-    let mut records =
-        oldest.records.into_iter().chain(newest.into_iter().flat_map(|it| it.records));
-    records.find(|it| it.key.as_ref().is_some_and(|key| !space.contains(key))).map(|it| it.offset)
-}
-
 impl Operation for v1::DescribeKeyIndexRequest {
     type Response = v1::DescribeKeyIndexResponse;
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
-        let topic = find_topic(call, &self.topic, &self.topic_id, true).await?;
-        let index =
-            call.broker.replicas.describe_key_index(&topic.name, self.partition, call.deadline);
-        let index = call.broker.partitions.in_topic(&topic.name, Some(topic.id), index).await?;
-        Ok(v1::DescribeKeyIndexResponse {
-            header: call.broker.header(),
-            disk_bytes: index.disk_bytes,
-            misplaced_offset: index.misplaced,
-        })
+        let topic = find_topic(call, &self.topic, &self.topic_id, !self.transactions_only).await?;
+        let described = describe_local(call.broker, &self, call.deadline);
+        call.broker.partitions.in_topic(&topic.name, Some(topic.id), described).await
     }
 }
 
-/// Asks the leader for its last misplaced record.
-async fn last_misplaced(
+async fn describe_local(
+    broker: &Broker,
+    request: &v1::DescribeKeyIndexRequest,
+    deadline: Instant,
+) -> Result<v1::DescribeKeyIndexResponse, ApiError> {
+    let mut response =
+        v1::DescribeKeyIndexResponse { header: broker.header(), ..Default::default() };
+    if request.transactions_only {
+        let (_, producers) =
+            broker.replicas.producers(&request.topic, request.partition, deadline).await?;
+        let times = producers.iter().filter_map(|it| match it.open_since {
+            Some(_) => Some(broker.now_ms()),
+            None => (it.coordinator_epoch >= 0).then_some(it.last_timestamp),
+        });
+        response.last_transaction_ms = times.max();
+    } else {
+        let index =
+            broker.replicas.describe_key_index(&request.topic, request.partition, deadline).await?;
+        (response.disk_bytes, response.misplaced_offset) = (index.disk_bytes, index.misplaced);
+    }
+    Ok(response)
+}
+
+/// Asks the partition's leader.
+pub(super) async fn describe(
     broker: &Broker,
     topic: &Topic,
     partition: u32,
+    transactions_only: bool,
     deadline: Instant,
-) -> Result<Option<Offset>, ApiError> {
-    let local = || {
-        broker
-            .replicas
-            .describe_key_index(&topic.name, partition, deadline)
-            .map(|it| Ok(it?.misplaced))
-            .boxed()
-    };
+) -> Result<v1::DescribeKeyIndexResponse, ApiError> {
+    let topic_id = topic.id.to_wire().into();
     let request = v1::DescribeKeyIndexRequest {
         topic: topic.name.clone(),
-        topic_id: topic.id.to_wire().into(),
+        topic_id,
         partition,
+        transactions_only,
     };
+    let local = || describe_local(broker, &request, deadline).boxed();
     let remote = |leader: &Leader, timeout| {
-        broker
-            .peers
-            .describe_key_index(leader, request.clone(), timeout)
-            .map(|it| Ok(it?.misplaced_offset))
-            .boxed()
+        broker.peers.describe_key_index(leader, request.clone(), timeout)
     };
     broker.partitions.on_leader((&topic.name, partition), deadline, local, remote).await
 }

@@ -10,6 +10,12 @@ use ottla_proto::{ApiError, Offset};
 /// The record header by which a retry recognizes its first attempt.
 const APPEND_ID: &str = "ottla-append-id";
 
+/// The number of records of an append with an id, if it has several.
+const APPEND_COUNT: &str = "ottla-append-count";
+
+/// Error metadata: an earlier attempt with this id has written other records.
+pub const ID_REUSED: &str = "id_reused";
+
 /// Error metadata of a conflict: an earlier attempt may have been written, and then deleted.
 pub const HISTORY_INCOMPLETE: &str = "history_incomplete";
 
@@ -18,7 +24,7 @@ pub struct PutKey {
     /// Empty for any.
     pub topic_id: Bytes,
     pub key: Bytes,
-    pub record: v1::Record,
+    pub records: Vec<v1::Record>,
     /// The expected version, if the write is conditional.
     pub expected: Option<Option<Offset>>,
     /// The same in all attempts of a conditional write.
@@ -29,7 +35,7 @@ impl Operation for PutKey {
     type Response = v1::AppendResponse;
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
-        let Self { key, mut record, expected, .. } = self;
+        let Self { key, mut records, expected, .. } = self;
         let topic = open_topic(call, &self.topic, &[], true).await?;
         let topic_id = Bytes::from(topic.id.to_wire());
         let read = v1::ReadKeyRequest {
@@ -50,17 +56,22 @@ impl Operation for PutKey {
                 .fold(error, |error, version| error.with(CURRENT_VERSION, version)));
         }
         let id = self.id.map(|id| v1::Header { name: APPEND_ID.into(), value: Some(id) });
-        // A caller may write back the headers that it has read.
-        record.headers.retain(|it| it.name != APPEND_ID);
-        record.headers.extend(id.clone());
-        let (value, conditions) = (
-            record.value.clone(),
-            expected.map(|version| v1::KeyCondition { key: key.clone(), version }),
-        );
+        for record in &mut records {
+            // A caller may write back the headers that it has read.
+            record.headers.retain(|it| it.name != APPEND_ID && it.name != APPEND_COUNT);
+            record.key = Some(key.clone());
+        }
+        let count = records.len();
+        if let Some((first, id)) = records.first_mut().zip(id.clone()) {
+            let header =
+                || v1::Header { name: APPEND_COUNT.into(), value: Some(count.to_string().into()) };
+            first.headers.extend([id].into_iter().chain((count > 1).then(header)));
+        }
+        let conditions = expected.map(|version| v1::KeyCondition { key, version });
         let request = v1::AppendRequest {
             topic: self.topic,
             topic_id,
-            records: vec![v1::Record { key: Some(key), ..record }],
+            records: records.clone(),
             conditions: conditions.into_iter().collect(),
             any_node: true,
             ..Default::default()
@@ -73,13 +84,22 @@ impl Operation for PutKey {
         };
         // A successful attempt is the key's first record after the expected version.
         let from_offset = expected.flatten().map(|it| it.saturating_add(1));
-        let (page, _) =
-            call.run(v1::ReadKeyRequest { oldest_first: true, from_offset, ..read }).await?;
+        let read = v1::ReadKeyRequest { oldest_first: true, from_offset, ..read };
+        let (page, _) = call.run(read.clone()).await?;
         // A replica can also copy records that another one has compacted.
         let is_complete = from_offset.unwrap_or(0) >= page.cleaned_offset
             && !topic.config.cleanup_policy.compacts();
         match page.records.first() {
-            Some(first) if first.headers.contains(&id) && first.value == value => {
+            Some(first) if first.headers.contains(&id) => {
+                if !is_same(first, &records[0])
+                    || !Box::pin(matches_rest(call, read, first.offset, &records)).await?
+                {
+                    let message = format!(
+                        "this id has already written other records, at offset {}",
+                        first.offset
+                    );
+                    return Err(ApiError::invalid(message).with(ID_REUSED, true));
+                }
                 Ok(v1::AppendResponse {
                     header: page.header,
                     partition: page.partition,
@@ -98,4 +118,33 @@ impl Operation for PutKey {
             _ => Err(error),
         }
     }
+}
+
+/// A retry may have another timestamp, and another order of headers.
+fn is_same(stored: &v1::ConsumedRecord, record: &v1::Record) -> bool {
+    let mut headers = [&stored.headers, &record.headers].map(Vec::from_iter);
+    headers.iter_mut().for_each(|all| all.sort_by_key(|it| &it.name));
+    stored.value == record.value && headers[0] == headers[1]
+}
+
+/// Compares the records after the first with those that an append has stored at `base`.
+async fn matches_rest(
+    call: Call<'_>,
+    mut read: v1::ReadKeyRequest,
+    base: Offset,
+    records: &[v1::Record],
+) -> Result<bool, ApiError> {
+    let end = base + records.len() as u64;
+    read.from_offset = Some(base + 1);
+    while let Some(from) = read.from_offset.filter(|it| *it < end) {
+        let (page, _) = call
+            .run(v1::ReadKeyRequest { max_records: (end - from) as u32, ..read.clone() })
+            .await?;
+        let mut stored = page.records.iter().filter(|it| (base..end).contains(&it.offset));
+        if !stored.all(|it| is_same(it, &records[(it.offset - base) as usize])) {
+            return Ok(false);
+        }
+        read.from_offset = page.next_offset;
+    }
+    Ok(true)
 }

@@ -8,7 +8,7 @@ use crate::operation::{Call, Operation, Policy as _};
 use crate::quotas::Quota;
 use futures::FutureExt as _;
 use ottla_commitlog::Direction;
-use ottla_proto::{ApiError, Leader, partition_for_key, v1};
+use ottla_proto::{ApiError, Leader, v1};
 use ottla_replication::{KeyPage, KeyQuery};
 use prost::Message as _;
 use tokio::time::Instant;
@@ -25,7 +25,7 @@ impl Operation for v1::ReadKeyRequest {
         context.quota.admit(Quota::ConsumerBytes)?;
         let topic = open_topic(call, &self.topic, &self.topic_id, true).await?;
         let (partition, any_node) =
-            (partition_for_key(&self.key, topic.partitions), std::mem::take(&mut self.any_node));
+            (topic.partition_for_key(&self.key), std::mem::take(&mut self.any_node));
         self.topic_id = topic.id.to_wire().into();
         let query = KeyQuery {
             key: self.key.clone(),

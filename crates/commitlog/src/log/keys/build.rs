@@ -40,6 +40,7 @@ impl Log {
     /// with the `evicted` batches from there.
     ///
     /// `log_start` is a function because an outdated value would make the index look incomplete.
+    /// `uploaded` is the end of the remote log, and its last leader epoch.
     ///
     /// # Errors
     /// The log cannot be read, or the index cannot be written. Neither takes the log offline.
@@ -47,6 +48,7 @@ impl Log {
         &self,
         log_start: &dyn Fn() -> Offset,
         high_watermark: Offset,
+        uploaded: Option<(Offset, LeaderEpoch)>,
         evicted: Option<Evicted>,
     ) -> Result<Option<Offset>, LogError> {
         let _updating = self.keys.updating.lock();
@@ -54,10 +56,10 @@ impl Log {
         self.state.read().check_online()?;
         let generation = self.state.read().generation;
         let start = log_start();
-        if self.keys.index.read().as_ref().is_none_or(|it| it.tail.partitions != space.partitions) {
+        if self.keys.index.read().as_ref().is_none_or(|it| !it.tail.is_of(space)) {
             self.load_key_index(start, space)?;
         }
-        let mut tail = match self.verify_key_index(start, generation, evicted.as_ref()) {
+        let mut tail = match self.verify_key_index(start, generation, uploaded, evicted.as_ref()) {
             Ok(tail) => tail,
             Err(needed) => return Ok(Some(needed)),
         };
@@ -127,7 +129,7 @@ impl Log {
             }
         }
         let (index, unused) =
-            Index::chain(runs, start, space.partitions, Usage::of(&self.shared.keys.unflushed));
+            Index::chain(runs, start, space, Usage::of(&self.shared.keys.unflushed));
         unused.iter().for_each(|run| run.remove(self.vfs()));
         *self.keys.index.write() = Some(Box::new(index));
         Ok(())
@@ -139,6 +141,7 @@ impl Log {
         &self,
         start: Offset,
         generation: u64,
+        uploaded: Option<(Offset, LeaderEpoch)>,
         evicted: Option<&Evicted>,
     ) -> Result<Coverage, Offset> {
         loop {
@@ -151,7 +154,13 @@ impl Log {
             }
             let epoch_at = |last: Offset| {
                 let state = self.state.read();
+                // A leader never truncates, so a later record of the same epoch confirms the earlier ones.
+                let first_epoch =
+                    state.epochs.epoch_of(state.start).filter(|_| state.start < state.end);
+                let is_continued = first_epoch == Some(tail.epoch)
+                    || uploaded.is_some_and(|(end, epoch)| last < end && epoch == tail.epoch);
                 match last < state.start {
+                    true if is_continued => Ok(Some(tail.epoch)),
                     true => evicted.and_then(|it| it.epoch_of(last)).map(Some).ok_or(last),
                     false => Ok(state.epochs.epoch_of(last).filter(|_| last < state.end)),
                 }
@@ -177,8 +186,21 @@ impl Log {
     #[must_use]
     pub fn needs_key_flush(&self, is_old: bool) -> bool {
         let max_bytes = if is_old { 1 } else { self.config().segment_bytes.min(MAX_TAIL_BYTES) };
+        let (local_start, active) = {
+            let state = self.state.read();
+            (state.start, state.active().segment.base)
+        };
         self.key_index().is_some_and(|it| {
-            it.tail_bytes >= max_bytes || it.usage.exceeds_share(MAX_UNFLUSHED_BYTES)
+            // A restart must not need the bucket, to index evicted records or to confirm an old epoch.
+            let may_need_bucket = it.tail.end >= active
+                && it.tail_bytes > 0
+                && (it.tail.from < active
+                    || it.runs.last().is_some_and(|run| {
+                        it.tail.from <= local_start && run.header.coverage.epoch != it.tail.epoch
+                    }));
+            may_need_bucket
+                || it.tail_bytes >= max_bytes
+                || it.usage.exceeds_share(MAX_UNFLUSHED_BYTES)
         })
     }
 
@@ -223,6 +245,9 @@ fn index_batches(
         let (header, range) = batch?;
         if header.next_offset() <= tail.end {
             continue;
+        }
+        if u64::from(header.record_count) < header.next_offset() - header.base_offset {
+            tail.sparse_to = header.next_offset();
         }
         if !(header.is_control()
             || header.is_placeholder()

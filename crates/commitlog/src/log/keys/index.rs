@@ -1,6 +1,7 @@
 //! The state of a key index: a chain of runs, and the newer entries in memory.
 
 use super::run::{Coverage, Entry, Run};
+use crate::KeySpace;
 use crate::shared::Usage;
 use ottla_proto::{LeaderEpoch, Offset};
 use std::cmp::Reverse;
@@ -28,12 +29,14 @@ impl Index {
     pub(super) fn chain(
         mut runs: Vec<Run>,
         start: Offset,
-        partitions: u32,
+        space: KeySpace,
         usage: Usage,
     ) -> (Self, Vec<Run>) {
         let tail = Coverage {
             secret: rand::random(),
-            partitions,
+            partitions: space.partitions,
+            partitioner: space.partitioner,
+            sparse_to: 0,
             from: start,
             end: start,
             epoch: LeaderEpoch(0),
@@ -61,11 +64,7 @@ impl Index {
                 true => (next.from..next.end).contains(&start),
                 false => next.from == index.tail.end && next.secret == index.tail.secret,
             };
-            if continues && next.partitions == partitions {
-                index.push(run)
-            } else {
-                unused.push(run)
-            }
+            if continues && next.is_of(space) { index.push(run) } else { unused.push(run) }
         }
         (index, unused)
     }
@@ -90,10 +89,11 @@ impl Index {
     pub(super) fn truncate(&mut self, count: usize) -> Vec<Arc<Run>> {
         let start = self.start();
         let dropped = self.runs.split_off(count);
-        let last = self
-            .runs
-            .last()
-            .map_or(Coverage { end: start, misplaced: None, ..self.tail }, |it| it.header.coverage);
+        let last =
+            self.runs.last().map_or(
+                Coverage { end: start, misplaced: None, sparse_to: 0, ..self.tail },
+                |it| it.header.coverage,
+            );
         (self.tail, self.tail_bytes) = (Coverage { from: last.end, ..last }, 0);
         self.unflushed.clear();
         self.usage.set(0);

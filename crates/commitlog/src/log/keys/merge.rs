@@ -89,7 +89,7 @@ impl Log {
         };
         let compacted_to = self.cleaned_to().clamp(from, last.end);
         let survivors = self.survivors(from..if prunes { compacted_to } else { from })?;
-        let mut merged = self.merge_runs(&inputs)?.peekable();
+        let mut merged = self.merge_runs(&inputs, Entry::default())?.peekable();
         let mut live = std::iter::from_fn(|| {
             loop {
                 let entry = match merged.next()? {
@@ -120,13 +120,18 @@ impl Log {
         Ok(())
     }
 
-    /// The entries of all runs, in order.
-    fn merge_runs(
+    /// The entries of all runs from `start` on, in order.
+    pub(super) fn merge_runs(
         &self,
         runs: &[Arc<Run>],
+        start: Entry,
     ) -> Result<impl Iterator<Item = Result<Entry, LogError>>, LogError> {
-        let mut sources =
-            Vec::from_iter(runs.iter().map(|run| (run.scan(), Vec::new().into_iter())));
+        let mut sources = Vec::new();
+        for run in runs {
+            let chunks =
+                run.scan(start).inspect_err(|error| self.discard_if_damaged(run, error))?;
+            sources.push((chunks, Vec::new().into_iter()));
+        }
         let mut next_of = move |index: usize| {
             let (chunks, buffer) = &mut sources[index];
             if buffer.len() == 0

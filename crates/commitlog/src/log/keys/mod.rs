@@ -7,6 +7,7 @@
 //! With tiered storage, the index starts before the local log. So callers pass the log start offset.
 
 mod build;
+mod copy;
 mod index;
 mod merge;
 mod recent;
@@ -15,6 +16,7 @@ mod run;
 mod tests;
 
 pub use build::Evicted;
+pub use copy::{KeyIndexCopy, KeyIndexPart};
 pub(super) use recent::KeyAdmission;
 pub(crate) use run::verify_run;
 
@@ -65,6 +67,8 @@ pub struct KeyOffsets {
     pub offsets: Vec<Offset>,
     /// Records from this offset on were not searched.
     pub indexed_to: Offset,
+    /// Records below this offset may have been deleted before they were indexed.
+    pub sparse_to: Offset,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,10 +85,10 @@ pub struct KeyIndexStatus {
 impl Log {
     /// The index, if it is known to agree with the log.
     fn key_index(&self) -> Option<MappedRwLockReadGuard<'_, Index>> {
-        let partitions = self.config().key_index?.partitions;
+        let space = self.config().key_index?;
         let generation = Some(self.state.read().generation);
         let index = RwLockReadGuard::try_map(self.keys.index.read(), Option::as_deref).ok()?;
-        (index.generation == generation && index.tail.partitions == partitions).then_some(index)
+        (index.generation == generation && index.tail.is_of(space)).then_some(index)
     }
 
     /// `None` until [`Log::advance_key_index`] has loaded and verified the index. Does not block.
@@ -160,7 +164,8 @@ impl Log {
         let mut newest = Vec::from_iter(
             direction.order(index.unflushed.range(range.clone())).take(limit).map(|it| it.offset),
         );
-        let (runs, indexed_to) = (index.runs.clone(), index.tail.end);
+        let (runs, indexed_to, sparse_to) =
+            (index.runs.clone(), index.tail.end, index.tail.sparse_to);
         drop(index);
         let mut found = Vec::new();
         if direction == Direction::NewestFirst {
@@ -174,7 +179,7 @@ impl Log {
         }
         found.append(&mut newest);
         found.truncate(limit);
-        Ok(Some(KeyOffsets { offsets: found, indexed_to }))
+        Ok(Some(KeyOffsets { offsets: found, indexed_to, sparse_to }))
     }
 
     /// Drops a damaged run and everything after it. A run that a merge has removed is not damaged.

@@ -7,8 +7,8 @@ use super::{Direction, EXTENSION};
 use crate::format::KeyHash;
 use crate::shared::CachedFile;
 use crate::vfs::{Vfs, VfsFile};
-use crate::{LogError, Shared};
-use ottla_proto::{LeaderEpoch, Offset};
+use crate::{KeySpace, LogError, Shared};
+use ottla_proto::{LeaderEpoch, Offset, Partitioner};
 use serde::{Deserialize, Serialize};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use std::sync::Arc;
 const VERSION: u32 = 1;
 const PAGE_BYTES: usize = 2048;
 const CRC_AT: usize = PAGE_BYTES - 4;
-const ENTRY_BYTES: usize = 24;
+pub(super) const ENTRY_BYTES: usize = 24;
 const PAGE_ENTRIES: u64 = (CRC_AT / ENTRY_BYTES) as u64;
 
 /// The pages of one sequential read or write.
@@ -30,14 +30,20 @@ const CHUNKS_PER_SYNC: u64 = 16;
 const INTERPOLATIONS: u32 = 5;
 
 /// A keyed record.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Entry {
     pub(super) hash: KeyHash,
     pub(super) offset: Offset,
 }
 
 impl Entry {
-    fn decode(bytes: &[u8; ENTRY_BYTES]) -> Self {
+    pub(super) fn encode(self, bytes: &mut Vec<u8>) {
+        bytes.extend_from_slice(
+            [self.hash.0, self.hash.1, self.offset].map(u64::to_be_bytes).as_flattened(),
+        );
+    }
+
+    pub(super) fn decode(bytes: &[u8; ENTRY_BYTES]) -> Self {
         let word = |index: usize| u64::from_be_bytes(bytes.as_chunks().0[index]);
         Self { hash: (word(0), word(1)), offset: word(2) }
     }
@@ -54,6 +60,17 @@ pub(super) struct Coverage {
     pub(super) epoch: LeaderEpoch,
     /// The last record below `end` whose key belongs in another partition.
     pub(super) misplaced: Option<Offset>,
+    #[serde(default)]
+    pub(super) partitioner: Partitioner,
+    /// The end of the last batch that lacked records. Another replica may have compacted it.
+    #[serde(default)]
+    pub(super) sparse_to: Offset,
+}
+
+impl Coverage {
+    pub(super) fn is_of(&self, space: KeySpace) -> bool {
+        (self.partitions, self.partitioner) == (space.partitions, space.partitioner)
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -152,44 +169,10 @@ impl Run {
         pruned_to: Offset,
         entries: &mut dyn Iterator<Item = Result<Entry, LogError>>,
     ) -> Result<Self, LogError> {
-        let vfs = shared.vfs();
-        let name = format!("{:016x}.{EXTENSION}", rand::random::<u64>());
-        let pages = Pages::new(dir, &name, |path| vfs.create(path))?;
-        let mut run =
-            Self { header: Header { version: VERSION, coverage, entries: 0, pruned_to }, pages };
-        let written = run
-            .fill(entries)
-            .and_then(|()| vfs.sync_dir(dir).map_err(|error| LogError::io("sync", dir, error)));
-        written.inspect_err(|_| run.remove(vfs))?;
-        Ok(run.unpinned(shared))
-    }
-
-    fn fill(
-        &mut self,
-        entries: &mut dyn Iterator<Item = Result<Entry, LogError>>,
-    ) -> Result<(), LogError> {
-        let (mut bytes, mut page) = (Vec::new(), 1);
-        for entry in entries {
-            let Entry { hash, offset } = entry?;
-            bytes.extend_from_slice([hash.0, hash.1, offset].map(u64::to_be_bytes).as_flattened());
-            self.header.entries += 1;
-            if self.header.entries.is_multiple_of(PAGE_ENTRIES * CHUNK_PAGES) {
-                self.pages.write(page, &mut bytes)?;
-                page += CHUNK_PAGES;
-                if (page / CHUNK_PAGES).is_multiple_of(CHUNKS_PER_SYNC) {
-                    self.pages.sync()?;
-                }
-            } else if self.header.entries.is_multiple_of(PAGE_ENTRIES) {
-                bytes.resize(bytes.len().next_multiple_of(PAGE_BYTES), 0);
-            }
-        }
-        if !bytes.is_empty() {
-            self.pages.write(page, &mut bytes)?;
-        }
-        // The header is written last, so that an incomplete file replaces no other.
-        self.pages.sync()?;
-        self.pages.write(0, &mut serde_json::to_vec(&self.header).expect("numbers serialize"))?;
-        self.pages.sync()
+        let mut writer = RunWriter::create(shared, dir, coverage, pruned_to)?;
+        let written = writer.extend(entries).and_then(|()| writer.finish(shared, dir));
+        written.inspect_err(|_| writer.run.remove(shared.vfs()))?;
+        Ok(writer.run.unpinned(shared))
     }
 
     /// If this fails, the next start removes the file, or finds it still valid.
@@ -216,12 +199,18 @@ impl Run {
         Ok(entries)
     }
 
-    /// All entries, in order.
-    pub(super) fn scan(&self) -> impl Iterator<Item = Result<Vec<Entry>, LogError>> {
+    /// The entries from `start` on, in order. Only the last chunk may be empty.
+    pub(super) fn scan(
+        &self,
+        start: Entry,
+    ) -> Result<impl Iterator<Item = Result<Vec<Entry>, LogError>>, LogError> {
         let count = self.page_count();
-        (0..count)
-            .step_by(CHUNK_PAGES as usize)
-            .map(move |first| self.read(first..count.min(first + CHUNK_PAGES)))
+        let first = if count == 0 || start == Entry::default() { 0 } else { self.seek(start)?.0 };
+        Ok((first..count).step_by(CHUNK_PAGES as usize).map(move |first| {
+            let mut entries = self.read(first..count.min(first + CHUNK_PAGES))?;
+            entries.drain(..entries.partition_point(|it| *it < start));
+            Ok(entries)
+        }))
     }
 
     /// A page such that earlier ones are below `target`, and later ones above. The run is not empty.
@@ -285,6 +274,61 @@ impl Run {
     }
 }
 
+/// Writes sorted entries to a new file. After a failure, the caller removes the file.
+pub(super) struct RunWriter {
+    pub(super) run: Run,
+    buffer: Vec<u8>,
+    /// Where the buffer starts.
+    page: u64,
+}
+
+impl RunWriter {
+    pub(super) fn create(
+        shared: &Shared,
+        dir: &Path,
+        coverage: Coverage,
+        pruned_to: Offset,
+    ) -> Result<Self, LogError> {
+        let name = format!("{:016x}.{EXTENSION}", rand::random::<u64>());
+        let pages = Pages::new(dir, &name, |path| shared.vfs().create(path))?;
+        let header = Header { version: VERSION, coverage, entries: 0, pruned_to };
+        Ok(Self { run: Run { header, pages }, buffer: Vec::new(), page: 1 })
+    }
+
+    pub(super) fn extend(
+        &mut self,
+        entries: &mut dyn Iterator<Item = Result<Entry, LogError>>,
+    ) -> Result<(), LogError> {
+        let Self { run: Run { header, pages }, buffer, page } = self;
+        for entry in entries {
+            entry?.encode(buffer);
+            header.entries += 1;
+            if header.entries.is_multiple_of(PAGE_ENTRIES * CHUNK_PAGES) {
+                pages.write(*page, buffer)?;
+                *page += CHUNK_PAGES;
+                if (*page / CHUNK_PAGES).is_multiple_of(CHUNKS_PER_SYNC) {
+                    pages.sync()?;
+                }
+            } else if header.entries.is_multiple_of(PAGE_ENTRIES) {
+                buffer.resize(buffer.len().next_multiple_of(PAGE_BYTES), 0);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn finish(&mut self, shared: &Shared, dir: &Path) -> Result<(), LogError> {
+        let Run { header, pages } = &self.run;
+        if !self.buffer.is_empty() {
+            pages.write(self.page, &mut self.buffer)?;
+        }
+        // The header is written last, so that an incomplete file replaces no other.
+        pages.sync()?;
+        pages.write(0, &mut serde_json::to_vec(header).expect("numbers serialize"))?;
+        pages.sync()?;
+        shared.vfs().sync_dir(dir).map_err(|error| LogError::io("sync", dir, error))
+    }
+}
+
 /// Checks every page of a file.
 pub(crate) fn verify_run(
     vfs: &dyn Vfs,
@@ -294,6 +338,6 @@ pub(crate) fn verify_run(
 ) -> Result<(), LogError> {
     match Run::open(vfs, dir, name) {
         Err(_) if may_be_incomplete => Ok(()),
-        run => run?.scan().try_for_each(|chunk| chunk.map(drop)),
+        run => run?.scan(Entry::default())?.try_for_each(|chunk| chunk.map(drop)),
     }
 }

@@ -10,7 +10,8 @@ use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
 use std::ops::ControlFlow::Continue;
 
-const SPACE: KeySpace = KeySpace { partition: 0, partitions: 1 };
+const SPACE: KeySpace =
+    KeySpace { partition: 0, partitions: 1, partitioner: ottla_proto::Partitioner::Murmur2 };
 const ALL: Range<Offset> = 0..Offset::MAX;
 
 struct Fixture {
@@ -69,7 +70,7 @@ impl Fixture {
     fn conditional(&self, key: &str, expected: Option<Offset>, producer: i64) -> ValidBatch {
         let producer = Some(ProducerSequence { id: producer, epoch: 0, base_sequence: 0 });
         let mut batch = self.batch(&[key], &BatchOptions { producer, ..Default::default() });
-        let KeyOffsets { offsets, indexed_to } =
+        let KeyOffsets { offsets, indexed_to, .. } =
             self.log.find_key(key.as_bytes(), ALL, NewestFirst, 1).unwrap().unwrap();
         let key = KeyCondition {
             hash: self.log.shared.hash_key(key.as_bytes()),
@@ -95,7 +96,7 @@ impl Fixture {
     }
 
     fn step(&self) -> Result<Option<Offset>, LogError> {
-        self.log.advance_key_index(&|| self.log.bounds().start, self.log.bounds().end, None)
+        self.log.advance_key_index(&|| self.log.bounds().start, self.log.bounds().end, None, None)
     }
 
     fn catch_up(&self) {
@@ -365,5 +366,39 @@ fn check_against_scan(it: &Fixture, seed: u64) {
         // An entry may outlive its record, but must never point at another one.
         found.retain(|offset| *offset >= end || records.iter().any(|it| it.offset == *offset));
         assert_eq!(found, Vec::from_iter(direction.order(expected)), "seed {seed}, key {key}");
+    }
+}
+
+#[test]
+fn a_copy_survives_a_merge_at_its_source_and_a_restart_without_the_bucket() {
+    let (source, Fixture { vfs, log, epoch }) = (Fixture::new(4096), Fixture::new(4096));
+    for _ in 0..30 {
+        source.write(&Vec::from_iter((0..10).map(|it| it.to_string())));
+        source.catch_up();
+        source.log.flush_key_index().unwrap();
+    }
+    log.reset_to(250).unwrap();
+    let (log, uploaded, mut cursor) = (Arc::new(log), Some((300, epoch)), Vec::new());
+    assert_eq!(log.advance_key_index(&|| 0, 250, uploaded, None).unwrap(), Some(0));
+    let mut copy = KeyIndexCopy::new(&log, uploaded).unwrap();
+    loop {
+        let part = source.log.export_key_index(250, &cursor).unwrap().unwrap();
+        copy.add(&part, 0).unwrap();
+        source.merge();
+        cursor = part.cursor;
+        if cursor.is_empty() {
+            break;
+        }
+    }
+    drop(copy);
+    let Fixture { log, .. } =
+        Fixture { vfs, log: Arc::into_inner(log).unwrap(), epoch }.lose_power(0);
+    let needed = [epoch.next(), epoch]
+        .map(|it| log.advance_key_index(&|| 0, 250, Some((300, it)), None).unwrap());
+    assert_eq!(needed, [Some(249), None]);
+    for key in 0..10_u64 {
+        let found =
+            log.find_key(key.to_string().as_bytes(), ALL, OldestFirst, 99).unwrap().unwrap();
+        assert_eq!(found.offsets, Vec::from_iter((key..250).step_by(10)));
     }
 }

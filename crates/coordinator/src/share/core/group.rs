@@ -402,7 +402,11 @@ impl Group {
             && let Some(partition) = self.next_to_serve(&in_turn, selection)
             && let Some(queue) = self.queues.get_mut(&partition)
         {
-            let count = if self.options.has_priorities { 1 } else { most - handed.len() };
+            let count = if self.options.has_priorities || selection.newest {
+                1
+            } else {
+                most - handed.len()
+            };
             let leased = queue.acquire(lease, count, &mut selection, now);
             handed.extend(leased.into_iter().map(|lease| AcquiredRecord { partition, lease }));
             self.served = Some(partition);
@@ -466,6 +470,7 @@ impl Group {
         let ranked = |id: &PartitionId| Some((self.queues.get(id)?.select(selection)?.0, *id));
         let mut able = in_turn.iter().filter_map(ranked);
         let next = match self.options.has_priorities {
+            _ if selection.newest => able.max_by_key(|(time, _)| *time),
             true => able.min_by_key(|(rank, _)| *rank),
             false => able.next(),
         };

@@ -2,7 +2,7 @@
 
 use super::{Death, KeyHash, LeaseId, Millis, Timing};
 use ottla_metadata::records::FeatureLevel;
-use ottla_proto::Offset;
+use ottla_proto::{Offset, PartitionId, TopicId, v1};
 use rangemap::RangeSet;
 use std::collections::BTreeMap;
 
@@ -30,6 +30,31 @@ pub struct Kept {
     pub state: KeptState,
     /// The last error that a worker reported.
     pub error: String,
+    /// Set if the job was redriven.
+    pub letter: Option<LetterRef>,
+}
+
+/// See [`v1::DeadLetterRef`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LetterRef {
+    pub partition: PartitionId,
+    pub offset: Offset,
+    pub timestamp_ms: i64,
+}
+
+impl LetterRef {
+    pub(crate) fn from_wire(letter: &v1::DeadLetterRef) -> Option<Self> {
+        let partition =
+            PartitionId { topic: TopicId::from_wire(&letter.topic_id)?, index: letter.partition };
+        Some(Self { partition, offset: letter.offset, timestamp_ms: letter.timestamp_ms })
+    }
+}
+
+impl From<LetterRef> for v1::DeadLetterRef {
+    fn from(LetterRef { partition, offset, timestamp_ms }: LetterRef) -> Self {
+        let topic_id = partition.topic.to_wire().into();
+        Self { topic: String::new(), topic_id, partition: partition.index, offset, timestamp_ms }
+    }
 }
 
 /// What is to become of an open job.
@@ -59,6 +84,8 @@ pub struct Head {
     pub letters: Letters,
     /// The queue accounts for the partition's losses up to this leader epoch.
     pub loss_epoch: ottla_proto::LeaderEpoch,
+    /// For each dead-letter partition, the first sequence number that no redrive has used.
+    pub redrives: BTreeMap<PartitionId, u64>,
 }
 
 /// The counters of [`ListedShareGroup`](ottla_proto::v1::ListedShareGroup).

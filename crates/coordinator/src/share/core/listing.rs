@@ -1,8 +1,9 @@
 //! A queue's jobs as the public API lists and restores them.
 
 use super::queue::MAX_GAPS;
-use super::{Death, Kept, KeptState, KeyHash, Millis, Queue};
+use super::{Death, Kept, KeptState, KeyHash, LetterRef, Millis, Queue};
 use ottla_proto::Offset;
+use ottla_proto::redrive::SPARE_OFFSETS;
 use ottla_proto::v1::{self, JobState};
 
 /// Jobs, and ids, per page: about 1 MiB, without errors.
@@ -33,6 +34,7 @@ impl Queue {
                 cause: self.letter(kept.offset).map(|letter| letter.cause).unwrap_or_default(),
                 key_hash: kept.key.map_or(0, KeyHash::get),
                 rank: kept.rank,
+                letter: kept.letter.map(Into::into),
                 timing: kept.timing.map(Into::into),
             }
         };
@@ -63,7 +65,8 @@ impl Queue {
         }
         let is_misplaced = |job: &&v1::ListedJob| match job.state() {
             JobState::Unspecified => true,
-            JobState::Cancelled => !page.is_unread(job.offset),
+            JobState::Cancelled => job.letter.is_some() || !page.is_unread(job.offset),
+            _ if job.letter.is_some() => job.offset >= 2 * SPARE_OFFSETS,
             _ => page.is_unread(job.offset),
         };
         if let Some(job) = page.jobs.iter().find(is_misplaced) {
@@ -98,6 +101,7 @@ impl Queue {
             rank: job.rank,
             timing: job.timing.map(Into::into),
             lease: None,
+            letter: job.letter.as_ref().and_then(LetterRef::from_wire),
             expires: job.expires_ms,
             state: match job.state() {
                 JobState::Unspecified | JobState::Waiting | JobState::Leased => KeptState::Waiting,
@@ -110,8 +114,10 @@ impl Queue {
         let id = |id: v1::ListedJobId| {
             Some((id.offset, u128::from_be_bytes(id.hash[..].try_into().ok()?), id.sent_ms))
         };
-        let fits =
-            |kept: &Kept| self.is_unread(kept.offset) == (kept.state == KeptState::Cancelled);
+        let fits = |kept: &Kept| {
+            kept.letter.is_some()
+                || self.is_unread(kept.offset) == (kept.state == KeptState::Cancelled)
+        };
         let jobs = page.jobs.into_iter().map(job).filter(fits).collect();
         self.import((jobs, page.ids.into_iter().filter_map(id).collect()), now);
         Ok(())

@@ -48,9 +48,11 @@ pub use death::Death;
 pub use fence::Fence;
 pub use group::{AcquiredRecord, Group, Member};
 pub use job::read_job;
-pub use kept::{Change, Head, Kept, KeptState, Letters, Remembered, Totals};
+pub use kept::{Change, Head, Kept, KeptState, LetterRef, Letters, Remembered, Totals};
 pub use options::{DeadLetters, GroupOptions, LEASES_MS, LengthLimit, QueueOptions};
-pub use queue::{Job, Lease, Leased, Letter, LetterBatch, NotLeased, Queue, Selection, Verdict};
+pub use queue::{
+    Job, Lease, Leased, Letter, LetterBatch, NotLeased, Queue, RedriveError, Selection, Verdict,
+};
 pub use records::{Record, ShareRecord};
 pub use subscription::Subscription;
 pub use timing::Timing;

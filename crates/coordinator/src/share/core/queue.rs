@@ -8,15 +8,17 @@ mod leases;
 mod letters;
 mod open;
 mod reconfigure;
+mod redrives;
 mod storage;
 
 pub(super) use gaps::MAX_GAPS;
 pub use intake::Job;
 pub use leases::{Lease, Leased, NotLeased, Selection, Verdict};
 pub use letters::{Letter, LetterBatch};
+pub use redrives::RedriveError;
 
 use super::dense::{DenseMap, DenseSet};
-use super::kept::{Head, Letters, Totals, block_of};
+use super::kept::{Head, LetterRef, Letters, Totals, block_of};
 use super::order::Order;
 use super::repeats::Repeats;
 use super::timing::Time;
@@ -25,7 +27,8 @@ use census::Census;
 use itertools::Itertools as _;
 use letters::Errors;
 use open::{Open, State};
-use ottla_proto::{LeaderEpoch, Offset};
+use ottla_proto::redrive::SPARE_OFFSETS;
+use ottla_proto::{LeaderEpoch, Offset, PartitionId};
 use rangemap::RangeSet;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,6 +66,10 @@ pub struct Queue {
     cancelled: BTreeSet<Offset>,
     errors: Errors,
     letters: Letters,
+    /// The open jobs that were redriven.
+    redriven: BTreeMap<Offset, LetterRef>,
+    /// See [`Head::redrives`].
+    redrives: BTreeMap<PartitionId, u64>,
     totals: Totals,
     /// The queue accounts for the partition's losses up to this leader epoch.
     pub loss_epoch: LeaderEpoch,
@@ -206,7 +213,8 @@ impl Queue {
     /// Nobody is to work on any job before this offset, except for those that are leased. Returns
     /// how many are gone; of those that were not read, every offset counts.
     pub fn skip(&mut self, to: Offset) -> u64 {
-        let open: Vec<Offset> = self.open.range(0..to).map(|(offset, _)| offset).collect();
+        let open = self.open.range(0..to).chain(self.open.range(SPARE_OFFSETS..Offset::MAX));
+        let open: Vec<Offset> = open.map(|(offset, _)| offset).collect();
         let gone = open.into_iter().filter(|offset| self.cancel(*offset)).count() as u64;
         let unread = self.mark_read(0..to);
         self.totals.cancelled += unread;
@@ -216,7 +224,8 @@ impl Queue {
 
     /// The log begins at this offset now: jobs before it are lost. Returns how many offsets.
     pub fn truncated(&mut self, log_start: Offset) -> u64 {
-        let open: Vec<Offset> = self.open.range(0..log_start).map(|(offset, _)| offset).collect();
+        let open = self.open.range(0..log_start).map(|(offset, _)| offset);
+        let open: Vec<Offset> = open.filter(|it| !self.redriven.contains_key(it)).collect();
         open.iter().for_each(|offset| self.done(*offset));
         let lost = open.len() as u64 + self.mark_read(0..log_start);
         self.totals.lost += lost;
@@ -226,7 +235,9 @@ impl Queue {
 
     /// Forgets everything about the offsets from `to` on, which new records reuse.
     pub fn rewind(&mut self, to: Offset) {
-        let open = Vec::from_iter(self.open.range(to..Offset::MAX).map(|(offset, _)| offset));
+        self.relocate_redriven(to);
+        let open =
+            Vec::from_iter(self.open.range(to..to.max(SPARE_OFFSETS)).map(|(offset, _)| offset));
         open.into_iter().for_each(|offset| self.lost(offset));
         let ids = Vec::from_iter(self.repeats.within(to..Offset::MAX).map(|(offset, ..)| offset));
         for offset in ids.into_iter().chain(self.cancelled.split_off(&to)) {
@@ -292,6 +303,7 @@ impl Queue {
         self.repeats.close(offset);
         self.index(offset, &job, false);
         self.errors.remove(offset);
+        self.redriven.remove(&offset);
         self.changed.insert(block_of(offset));
     }
 
@@ -307,6 +319,9 @@ impl Queue {
 
     /// Adds a job. If it waits, its key decides whether it is ready.
     fn insert(&mut self, offset: Offset, mut job: Open) {
+        if !self.redriven.is_empty() {
+            self.make_way(offset, &job);
+        }
         let is_first = job.state.is_dead() || self.order.enter(self.ordering(job.key), offset);
         if job.state.is_waiting() {
             job.state = if is_first { State::Ready } else { State::Behind };
@@ -338,7 +353,8 @@ impl Queue {
 
     /// Adds a job to the indexes of its state, or removes it from them.
     fn index(&mut self, offset: Offset, job: &Open, adds: bool) {
-        let ranked = (job.timing.rank(&self.options), offset);
+        // A job at a spare offset would otherwise wait until the queue is empty.
+        let ranked = (job.timing.rank(&self.options) + u64::from(offset < SPARE_OFFSETS), offset);
         match job.state {
             State::Ready if job.is_suspect => self.suspects.set(offset, adds),
             State::Ready if job.deliveries > 0 => self.retries.set(ranked, adds),

@@ -1,6 +1,6 @@
 //! The records of `__share_group_state`.
 
-use super::kept::{Change, Head, Kept, KeptState, Letters, Totals};
+use super::kept::{Change, Head, Kept, KeptState, LetterRef, Letters, Totals};
 use super::{Death, KeyHash, Millis, Subscription};
 use crate::group::consumer::GroupId;
 use crate::records::{EncodedRecord, UnreadableRecord, topic_id};
@@ -78,6 +78,7 @@ fn job(kept: &Kept) -> wire::OpenJob {
         expires_ms: kept.expires,
         reason: if let KeptState::Dead(death) = kept.state { death.into() } else { 0 },
         error: kept.error.clone(),
+        letter: kept.letter.map(Into::into),
     }
 }
 
@@ -99,11 +100,14 @@ fn read_job(job: wire::OpenJob) -> Result<Kept, UnreadableRecord> {
         expires: job.expires_ms,
         state,
         error: job.error,
+        letter: job.letter.as_ref().and_then(LetterRef::from_wire),
     })
 }
 
-fn head(Head { end, gaps, totals, letters, loss_epoch }: &Head) -> wire::ShareQueueValue {
+fn head(Head { end, gaps, totals, letters, loss_epoch, redrives }: &Head) -> wire::ShareQueueValue {
+    let sequence = |(&id, &next)| wire::RedriveSequence { partition: partition(id), next };
     wire::ShareQueueValue {
+        redrives: redrives.iter().map(sequence).collect(),
         loss_epoch: loss_epoch.0,
         end: *end,
         gaps: gaps.iter().map(Into::into).collect(),
@@ -142,7 +146,17 @@ fn read_head(value: &[u8]) -> Result<Head, UnreadableRecord> {
     let letters = Letters { pending, producer_id, producer_epoch, written };
     let gaps =
         value.gaps.iter().map(|gap| gap.start..gap.end).filter(|gap| !gap.is_empty()).collect();
-    Ok(Head { end, gaps, totals, letters, loss_epoch: ottla_proto::LeaderEpoch(value.loss_epoch) })
+    let redrives =
+        value.redrives.into_iter().map(|it| Ok((read_partition(it.partition)?, it.next)));
+    let redrives = redrives.collect::<Result<_, UnreadableRecord>>()?;
+    Ok(Head {
+        end,
+        redrives,
+        gaps,
+        totals,
+        letters,
+        loss_epoch: ottla_proto::LeaderEpoch(value.loss_epoch),
+    })
 }
 
 fn encode(value: Option<&impl prost::Message>) -> Option<Vec<u8>> {

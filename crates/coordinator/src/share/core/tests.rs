@@ -5,6 +5,7 @@ mod gaps;
 mod intake;
 mod leases;
 mod options;
+mod redrives;
 
 use super::*;
 use ottla_proto::{Offset, PartitionId};

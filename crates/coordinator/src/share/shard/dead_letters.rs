@@ -1,9 +1,15 @@
-//! Starts and completes the writes of dead letters.
+//! Writes and redrives dead letters.
 
+use super::handlers::unknown_group;
 use super::{QueueId, ShareShard};
+use crate::group::consumer::GroupId;
 use crate::runtime::WriteBatch;
-use crate::share::core::DeadLetters;
+use crate::share::core::{DeadLetters, LetterRef, RedriveError, read_job};
 use crate::share::jobs::{DeadLetterOutcome, DeadLetterWrite};
+use crate::share::requests::read_partition;
+use ottla_proto::headers::NO_TOPIC;
+use ottla_proto::internal::v1::ShareRedrive;
+use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, RequestId};
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -12,6 +18,36 @@ use tokio::sync::oneshot;
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 
 impl ShareShard {
+    pub(crate) fn redrive(
+        &mut self,
+        batch: &mut WriteBatch,
+        id: &GroupId,
+        request: ShareRedrive,
+    ) -> Result<u64, ApiError> {
+        let (image, now) = (self.metadata.image(), self.clock.now());
+        let partition = read_partition(request.partition)?;
+        let letter = request.letter.as_ref().and_then(LetterRef::from_wire);
+        let letter = letter.ok_or_else(|| ApiError::invalid("a redrive needs a dead letter"))?;
+        let entry = self.groups.get_mut(id).ok_or_else(|| unknown_group(id))?;
+        // With no other change pending, the job and its sequence number are stored atomically.
+        entry.write_changes(batch, id, partition, image.feature_level);
+        let (keep_ms, is_full) = (entry.group.options().keep_ms, entry.group.is_full());
+        let queue = entry.group.queue(partition).filter(|_| image.retains(letter.partition.topic));
+        let queue = queue.ok_or_else(|| {
+            ApiError::new(R::Overloaded, "the queue does not know the job's partition yet")
+        })?;
+        queue.retain_redrive_sequences(|it| image.retains(it.topic));
+        match request.job.and_then(|it| read_job(&it, (id, NO_TOPIC), keep_ms, now)) {
+            Some(job) => queue.redrive(job, letter, request.sequence, now),
+            None if is_full => Err(RedriveError::Full),
+            None => Ok(()),
+        }
+        .map_err(|error| ApiError::new(R::Overloaded, error.to_string()))?;
+        let next = queue.next_redrive(letter.partition);
+        entry.write_changes(batch, id, partition, image.feature_level);
+        Ok(next)
+    }
+
     /// Starts writing the dead letters of a queue, unless a write is in flight.
     pub(super) fn write_dead_letters(&mut self, batch: &mut WriteBatch, queue_id: &QueueId) {
         let (id, partition) = (&queue_id.0, queue_id.1);

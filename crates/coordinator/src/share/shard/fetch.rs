@@ -6,7 +6,7 @@ use super::{Linger, ShareShard};
 use crate::group::consumer::{GroupId, MemberId};
 use crate::runtime::{Reply, Response, WriteBatch, response};
 use crate::share::core::{LeaseId, Member, Selection};
-use crate::share::requests::{self, Acknowledge, Acquired, Join, Take};
+use crate::share::requests::{self, Acknowledge, Acquired, JobRecord, Join, Take};
 use crate::share::state::Entry;
 use ottla_metadata::records::FeatureLevel;
 use ottla_proto::v1::ErrorReason as R;
@@ -168,7 +168,13 @@ impl ShareShard {
                 for job in jobs {
                     let record = entry.cache.take(job.partition, job.lease.offset);
                     self.held_bytes -= record.as_ref().map_or(0, |(_, bytes)| *bytes);
-                    deliveries.push((job, record.map(|(record, _)| record)));
+                    let letter = entry
+                        .group
+                        .look(job.partition)
+                        .and_then(|it| it.letter_of(job.lease.offset));
+                    let record = record.filter(|_| letter.is_none()).map(|(record, _)| record);
+                    deliveries
+                        .push((job, record.map_or(JobRecord::Stored(letter), JobRecord::Cached)));
                 }
                 let acquired =
                     Acquired { held: fetch.held.unwrap_or_default(), deliveries, lease_ms };

@@ -167,7 +167,11 @@ impl ShareShard {
         for (id, queue, longest_ms) in queues() {
             let held =
                 Held { from: queue.start(), longest_ms, finished: queue.finished_ranges(ranges) };
-            needed.entry(id).and_modify(|other| *other = other.and(&held)).or_insert(held);
+            let letters =
+                queue.needed_letters().map(|it| (it.partition, Held::new(it.offset, longest_ms)));
+            for (id, held) in letters.chain([(id, held)]) {
+                needed.entry(id).and_modify(|other| *other = other.and(&held)).or_insert(held);
+            }
         }
         (self.partition.index, needed)
     }

@@ -86,7 +86,9 @@ impl ShareShard {
                 let is_worth_it = entry.cache.has_space(self.held_bytes)
                     || options.has_priorities
                     || options.limit.is_some()
-                    || queue.select(Selection { max_retries: Some(0), skip: 0 }).is_none();
+                    || queue
+                        .select(Selection { max_retries: Some(0), ..Selection::default() })
+                        .is_none();
                 if !(is_wanted && is_worth_it && group.wants_more(queue)) {
                     return;
                 }

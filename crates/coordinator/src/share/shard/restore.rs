@@ -11,7 +11,7 @@ use ottla_filter::Bindings;
 use ottla_metadata::records::FeatureLevel;
 use ottla_proto::internal::v1 as wire;
 use ottla_proto::v1::{self, ErrorReason as R};
-use ottla_proto::{ApiError, PartitionId};
+use ottla_proto::{ApiError, PartitionId, TopicId};
 
 impl ShareShard {
     pub(crate) fn list_jobs(
@@ -24,8 +24,13 @@ impl ShareShard {
         let entry = self.groups.get(id).ok_or_else(|| unknown_group(id))?;
         let absent =
             || ApiError::invalid(format!("share group `{id}` does not have this partition"));
-        let (jobs, resume_offset) =
+        let (mut jobs, resume_offset) =
             entry.group.look(partition).ok_or_else(absent)?.list(request.offset);
+        let image = self.image();
+        for letter in jobs.jobs.iter_mut().flat_map(|job| &mut job.letter) {
+            let topic = TopicId::from_wire(&letter.topic_id).and_then(|id| image.topics.get(&id));
+            letter.topic = topic.map(|it| it.name.clone()).unwrap_or_default();
+        }
         let topic_id = partition.topic.to_wire().into();
         Ok(v1::ListJobsResponse { header: None, jobs: Some(jobs), resume_offset, topic_id })
     }
@@ -71,7 +76,7 @@ impl ShareShard {
         &mut self,
         batch: &mut WriteBatch,
         id: &GroupId,
-        Restore { request, user }: Restore,
+        Restore { mut request, user }: Restore,
     ) -> Result<(), ApiError> {
         let image = self.image_at_level_5("restores of queues")?;
         // Workers cannot hold jobs of a topic that is being restored.
@@ -94,6 +99,14 @@ impl ShareShard {
                 R::FeatureLevelTooLow,
                 "a queue with gaps requires feature level 6",
             ));
+        }
+        let jobs = request.jobs.iter_mut().flat_map(|page| &mut page.jobs);
+        for letter in jobs.flat_map(|job| &mut job.letter) {
+            if image.feature_level < FeatureLevel::KEYS_WITH_QUEUES {
+                let message = "a queue with redriven jobs requires feature level 7";
+                return Err(ApiError::new(R::FeatureLevelTooLow, message));
+            }
+            letter.topic_id = topic_id(&letter.topic)?.to_wire().into();
         }
         self.check_fence(id, None, request.fencing_token)?;
         let entry = self.groups.entry(id.clone()).or_default();

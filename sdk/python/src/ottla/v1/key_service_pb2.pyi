@@ -112,21 +112,25 @@ class ReadKeyResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., topic_id: _Optional[bytes] = ..., partition: _Optional[int] = ..., version: _Optional[int] = ..., records: _Optional[_Iterable[_Union[_types_pb2.ConsumedRecord, _Mapping]]] = ..., next_offset: _Optional[int] = ..., throttle_ms: _Optional[int] = ..., cleaned_offset: _Optional[int] = ...) -> None: ...
 
 class DescribeKeyIndexRequest(_message.Message):
-    __slots__ = ("topic", "topic_id", "partition")
+    __slots__ = ("topic", "topic_id", "partition", "transactions_only")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
+    TRANSACTIONS_ONLY_FIELD_NUMBER: _ClassVar[int]
     topic: str
     topic_id: bytes
     partition: int
-    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., partition: _Optional[int] = ...) -> None: ...
+    transactions_only: bool
+    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., partition: _Optional[int] = ..., transactions_only: bool = ...) -> None: ...
 
 class DescribeKeyIndexResponse(_message.Message):
-    __slots__ = ("header", "disk_bytes", "misplaced_offset")
+    __slots__ = ("header", "disk_bytes", "misplaced_offset", "last_transaction_ms")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     DISK_BYTES_FIELD_NUMBER: _ClassVar[int]
     MISPLACED_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    LAST_TRANSACTION_MS_FIELD_NUMBER: _ClassVar[int]
     header: _types_pb2.ResponseHeader
     disk_bytes: int
     misplaced_offset: int
-    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., disk_bytes: _Optional[int] = ..., misplaced_offset: _Optional[int] = ...) -> None: ...
+    last_transaction_ms: int
+    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., disk_bytes: _Optional[int] = ..., misplaced_offset: _Optional[int] = ..., last_transaction_ms: _Optional[int] = ...) -> None: ...

@@ -62,7 +62,7 @@ class NodeMetadata(_message.Message):
     def __init__(self, node_id: _Optional[int] = ..., endpoint: _Optional[_Union[_types_pb2.Endpoint, _Mapping]] = ..., rack: _Optional[str] = ..., fenced: bool = ..., broker_epoch: _Optional[int] = ...) -> None: ...
 
 class TopicMetadata(_message.Message):
-    __slots__ = ("name", "topic_id", "partitions", "configs", "max_message_bytes", "no_effect_configs", "restore")
+    __slots__ = ("name", "topic_id", "partitions", "configs", "max_message_bytes", "no_effect_configs", "restore", "partitioner")
     class ConfigsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -77,6 +77,7 @@ class TopicMetadata(_message.Message):
     MAX_MESSAGE_BYTES_FIELD_NUMBER: _ClassVar[int]
     NO_EFFECT_CONFIGS_FIELD_NUMBER: _ClassVar[int]
     RESTORE_FIELD_NUMBER: _ClassVar[int]
+    PARTITIONER_FIELD_NUMBER: _ClassVar[int]
     name: str
     topic_id: bytes
     partitions: _containers.RepeatedCompositeFieldContainer[PartitionMetadata]
@@ -84,7 +85,8 @@ class TopicMetadata(_message.Message):
     max_message_bytes: int
     no_effect_configs: _containers.RepeatedScalarFieldContainer[str]
     restore: TopicRestore
-    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., partitions: _Optional[_Iterable[_Union[PartitionMetadata, _Mapping]]] = ..., configs: _Optional[_Mapping[str, str]] = ..., max_message_bytes: _Optional[int] = ..., no_effect_configs: _Optional[_Iterable[str]] = ..., restore: _Optional[_Union[TopicRestore, _Mapping]] = ...) -> None: ...
+    partitioner: str
+    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., partitions: _Optional[_Iterable[_Union[PartitionMetadata, _Mapping]]] = ..., configs: _Optional[_Mapping[str, str]] = ..., max_message_bytes: _Optional[int] = ..., no_effect_configs: _Optional[_Iterable[str]] = ..., restore: _Optional[_Union[TopicRestore, _Mapping]] = ..., partitioner: _Optional[str] = ...) -> None: ...
 
 class TopicRestore(_message.Message):
     __slots__ = ("id", "source")

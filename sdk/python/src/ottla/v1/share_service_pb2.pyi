@@ -437,7 +437,7 @@ class OffsetRange(_message.Message):
     def __init__(self, start: _Optional[int] = ..., end: _Optional[int] = ...) -> None: ...
 
 class ListedJob(_message.Message):
-    __slots__ = ("offset", "state", "deliveries", "due_ms", "expires_ms", "cause", "key_hash", "rank", "timing")
+    __slots__ = ("offset", "state", "deliveries", "due_ms", "expires_ms", "cause", "key_hash", "rank", "timing", "letter")
     OFFSET_FIELD_NUMBER: _ClassVar[int]
     STATE_FIELD_NUMBER: _ClassVar[int]
     DELIVERIES_FIELD_NUMBER: _ClassVar[int]
@@ -447,6 +447,7 @@ class ListedJob(_message.Message):
     KEY_HASH_FIELD_NUMBER: _ClassVar[int]
     RANK_FIELD_NUMBER: _ClassVar[int]
     TIMING_FIELD_NUMBER: _ClassVar[int]
+    LETTER_FIELD_NUMBER: _ClassVar[int]
     offset: int
     state: JobState
     deliveries: int
@@ -456,7 +457,22 @@ class ListedJob(_message.Message):
     key_hash: int
     rank: int
     timing: JobTiming
-    def __init__(self, offset: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., deliveries: _Optional[int] = ..., due_ms: _Optional[int] = ..., expires_ms: _Optional[int] = ..., cause: _Optional[str] = ..., key_hash: _Optional[int] = ..., rank: _Optional[int] = ..., timing: _Optional[_Union[JobTiming, _Mapping]] = ...) -> None: ...
+    letter: DeadLetterRef
+    def __init__(self, offset: _Optional[int] = ..., state: _Optional[_Union[JobState, str]] = ..., deliveries: _Optional[int] = ..., due_ms: _Optional[int] = ..., expires_ms: _Optional[int] = ..., cause: _Optional[str] = ..., key_hash: _Optional[int] = ..., rank: _Optional[int] = ..., timing: _Optional[_Union[JobTiming, _Mapping]] = ..., letter: _Optional[_Union[DeadLetterRef, _Mapping]] = ...) -> None: ...
+
+class DeadLetterRef(_message.Message):
+    __slots__ = ("topic", "topic_id", "partition", "offset", "timestamp_ms")
+    TOPIC_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
+    PARTITION_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    TIMESTAMP_MS_FIELD_NUMBER: _ClassVar[int]
+    topic: str
+    topic_id: bytes
+    partition: int
+    offset: int
+    timestamp_ms: int
+    def __init__(self, topic: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., timestamp_ms: _Optional[int] = ...) -> None: ...
 
 class JobTiming(_message.Message):
     __slots__ = ("since_ms", "priority", "expires_ms")

@@ -4,6 +4,7 @@
 use super::Queue;
 use crate::share::core::Millis;
 use ottla_proto::Offset;
+use ottla_proto::redrive::SPARE_OFFSETS;
 use std::ops::Range;
 
 /// Gaps are stored with every change of the queue's position. At the limit, it waits for the bucket.
@@ -33,7 +34,7 @@ impl Queue {
     }
 
     pub(in crate::share::core) fn is_unread(&self, offset: Offset) -> bool {
-        offset >= self.end || self.gaps.contains(&offset)
+        (self.end..SPARE_OFFSETS).contains(&offset) || self.gaps.contains(&offset)
     }
 
     /// Whether records after a gap may be read. A gap can hide an earlier job of any key.

@@ -10,7 +10,8 @@ impl Queue {
     /// # Panics
     /// If an index differs from the jobs, or a job waits for nothing.
     pub(crate) fn check_invariants(&self) {
-        let mut expected = Self { options: self.options, ..Self::default() };
+        let mut expected =
+            Self { options: self.options, order: self.order.only_pins(), ..Self::default() };
         for (offset, job) in self.open.iter() {
             assert!(!self.is_unread(offset), "job {offset} is open but unread");
             expected.index(offset, &job, true);
@@ -31,6 +32,7 @@ impl Queue {
         assert_eq!(self.leased, expected.leased);
         assert_eq!(self.behind, expected.behind);
         assert_eq!(self.order, expected.order);
+        assert!(self.redriven.keys().all(|it| self.open.get(*it).is_some()), "a letter has no job");
         assert_eq!(self.gaps_within(self.end..Offset::MAX).next(), None);
         assert!(self.cancelled.iter().all(|it| self.is_unread(*it)), "a cancellation was not used");
     }

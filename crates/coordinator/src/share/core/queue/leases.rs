@@ -61,6 +61,8 @@ pub struct Selection {
     pub max_retries: Option<usize>,
     /// Passes over this many jobs, wrapping around at the end.
     pub skip: usize,
+    /// Takes the last job that was never delivered instead, if there is one.
+    pub newest: bool,
 }
 
 impl Queue {
@@ -75,9 +77,16 @@ impl Queue {
         self.leased.contains(&(worker, offset))
     }
 
-    /// The rank and offset of the job that [`acquire`](Self::acquire) would lease next.
+    /// The rank and offset of the job that [`acquire`](Self::acquire) would lease next. For
+    /// the newest job, the rank is its time.
     #[must_use]
     pub fn select(&self, selection: Selection) -> Option<(Millis, Offset)> {
+        if selection.newest
+            && self.leased.len() < self.options.max_leased
+            && let Some((_, offset)) = self.fresh.keys().next_back()
+        {
+            return Some((self.open.get(offset)?.timing.since.get(), offset));
+        }
         let pick =
             |jobs: &DenseSet<_>| Some(jobs.iter().nth(selection.skip.checked_rem(jobs.len())?)?.0);
         let retry = pick(&self.retries).filter(|_| selection.max_retries != Some(0));

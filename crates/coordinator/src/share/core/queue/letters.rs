@@ -7,7 +7,7 @@
 use super::{Queue, State};
 use crate::share::core::death::cause;
 use crate::share::core::timing::Time;
-use crate::share::core::{Death, Millis};
+use crate::share::core::{Death, LetterRef, Millis};
 use ottla_proto::Offset;
 use ottla_proto::redrive::producer_id;
 use std::collections::HashMap;
@@ -64,6 +64,8 @@ pub struct Letter {
     pub offset: Offset,
     pub deliveries: u16,
     pub cause: String,
+    /// Its previous letter, if the job was redriven.
+    pub source: Option<LetterRef>,
 }
 
 /// Dead letters to write as one batch. The writer may leave out the last ones.
@@ -114,6 +116,7 @@ impl Queue {
         Some(Letter {
             offset,
             deliveries: job.deliveries,
+            source: self.letter_of(offset),
             cause: cause(death, self.errors.get(offset)),
         })
     }

@@ -1,7 +1,9 @@
 //! Applies changed options to the jobs that are already read.
 
 use super::{Queue, State};
+use crate::share::core::kept::block_of;
 use crate::share::core::order::Order;
+use crate::share::core::timing::Time;
 use crate::share::core::{Death, Millis, QueueOptions};
 use ottla_proto::Offset;
 
@@ -23,7 +25,26 @@ impl Queue {
         if old.repeats_ms < options.repeats_ms {
             self.deduplicate(now);
         }
+        if [1, u16::MAX].into_iter().any(|it| options.pause_ms(it) < old.pause_ms(it)) {
+            self.shorten_backoffs(&old, now);
+        }
         self.retry_unwritable();
+    }
+
+    /// Postponed jobs keep their time, and so do those with a delay that the old backoff cannot explain.
+    fn shorten_backoffs(&mut self, old: &QueueOptions, now: Millis) {
+        let shortened = self.open.iter().filter_map(|(offset, job)| {
+            let State::Later(due) = job.state else { return None };
+            let [before, after] = [old, &self.options].map(|it| it.pause_ms(job.deliveries.max(1)));
+            // A push adds jitter.
+            let is_backoff =
+                job.deliveries > 0 && due != job.timing.since && due.get() <= now + before * 5 / 4;
+            (is_backoff && now + after < due.get()).then_some((offset, Time::new(now + after)))
+        });
+        for (offset, due) in Vec::from_iter(shortened) {
+            self.becomes(offset, State::Later(due));
+            self.changed.insert(block_of(offset));
+        }
     }
 
     fn reindex(&mut self) {
@@ -35,7 +56,8 @@ impl Queue {
 
     /// Recomputes which jobs wait for their key.
     pub(super) fn reorder(&mut self) {
-        self.order = Order::default();
+        self.order =
+            if self.options.is_ordered { self.order.only_pins() } else { Order::default() };
         for (offset, job) in self.open.clone().iter().filter(|(_, job)| !job.state.is_dead()) {
             match job.state.is_waiting() {
                 true => self.enqueue(offset, job.key),
@@ -63,7 +85,9 @@ impl Queue {
 
     fn deduplicate(&mut self, now: Millis) {
         for (offset, id, sent) in std::mem::take(&mut self.repeats).within(0..Offset::MAX) {
-            if !self.open.get(offset).is_some_and(|job| job.state.can_expire()) {
+            if self.redriven.contains_key(&offset)
+                || !self.open.get(offset).is_some_and(|job| job.state.can_expire())
+            {
                 self.repeats.remember(offset, id, sent, now);
             } else if self.is_repeated(offset, Some((id, sent)), now) {
                 self.done(offset);

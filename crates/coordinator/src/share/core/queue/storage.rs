@@ -21,10 +21,19 @@ impl Queue {
     /// Restores the stored state. Leases restart.
     #[must_use]
     pub fn new(remembered: Remembered, options: QueueOptions, now: Millis) -> Self {
-        let Head { end, gaps, totals, letters, loss_epoch } = remembered.head.clone();
+        let Head { end, gaps, totals, letters, loss_epoch, redrives } = remembered.head.clone();
         let written = Some(remembered.head);
-        let mut queue =
-            Self { options, end, gaps, totals, letters, loss_epoch, written, ..Self::default() };
+        let mut queue = Self {
+            options,
+            end,
+            gaps,
+            totals,
+            letters,
+            loss_epoch,
+            written,
+            redrives,
+            ..Self::default()
+        };
         remembered.blocks.into_values().for_each(|block| queue.load(block, now));
         queue.changed.clear();
         queue.letters.written.clone().into_iter().for_each(|offset| queue.done(offset));
@@ -38,7 +47,13 @@ impl Queue {
     }
 
     fn load(&mut self, (jobs, ids): Block, now: Millis) {
-        for Kept { offset, deliveries, key, timing, rank, expires, lease, state, error } in jobs {
+        for Kept { offset, deliveries, key, timing, rank, expires, lease, state, error, letter } in
+            jobs
+        {
+            let Some(offset) = letter.map_or(Some(offset), |it| self.claim_offset(offset, it))
+            else {
+                continue;
+            };
             let state = match state {
                 _ if self.open.get(offset).is_some() => continue,
                 KeptState::Waiting => State::Ready,
@@ -136,6 +151,7 @@ impl Queue {
             deliveries,
             key,
             timing: Some(timing),
+            letter: self.letter_of(offset),
             rank: timing.rank(&self.options),
             expires: timing.expiry(&self.options).unwrap_or(0),
             lease,
@@ -176,7 +192,8 @@ impl Queue {
         // A successor must repeat a rewind whose blocks are not all stored.
         let unfinished = self.written.as_ref().filter(|_| !self.changed.is_empty());
         let loss_epoch = unfinished.map_or(self.loss_epoch, |head| head.loss_epoch);
-        let head = Head { end, gaps, totals: self.totals, letters, loss_epoch };
+        let redrives = self.redrives.clone();
+        let head = Head { end, gaps, totals: self.totals, letters, loss_epoch, redrives };
         if self.written.as_ref() != Some(&head) {
             self.written = Some(head.clone());
             changes.push(Change::Head(head));
@@ -202,11 +219,13 @@ impl Queue {
     /// writes atomically. There are none if the stored queue is already in that state.
     pub fn reset(&mut self, start: Offset) -> Vec<Change> {
         let Self { options, totals, loss_epoch, .. } = *self;
-        let head = Head { end: start, totals, loss_epoch, ..Head::default() };
+        let redrives = self.redrives.clone();
+        let head =
+            Head { end: start, totals, loss_epoch, redrives: redrives.clone(), ..Head::default() };
         let written = Some(head.clone());
         let old = std::mem::replace(
             self,
-            Self { options, end: start, totals, loss_epoch, written, ..Self::default() },
+            Self { options, end: start, totals, loss_epoch, written, redrives, ..Self::default() },
         );
         let moved = (old.written.as_ref() != Some(&head)).then_some(Change::Head(head));
         old.forget().into_iter().chain(moved).collect()
@@ -221,8 +240,9 @@ impl Queue {
     /// The longest ranges of finished offsets above the start, in ascending order.
     #[must_use]
     pub fn finished_ranges(&self, most: usize) -> Vec<Range<Offset>> {
-        let starts = [self.start()].into_iter().chain(self.open.keys().map(|offset| offset + 1));
-        let ends = self.open.keys().chain([self.end]);
+        let open = || self.open.keys().take_while(|offset| *offset < self.end);
+        let starts = [self.start()].into_iter().chain(open().map(|offset| offset + 1));
+        let ends = open().chain([self.end]);
         let mut longest = BinaryHeap::new();
         let between = starts.zip(ends).filter(|(start, end)| start < end && *end <= self.end);
         for Range { start, end } in

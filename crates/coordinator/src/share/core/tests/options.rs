@@ -96,3 +96,14 @@ fn the_ttl_of_a_postponed_job_starts_when_it_is_due() {
     queue.tick(650);
     assert!(queue.drop_dead() && queue.totals().expired == 1);
 }
+
+#[test]
+fn a_lower_backoff_applies_to_waiting_retries_but_not_to_postponed_jobs() {
+    let mut queue = queue(2);
+    queue.take(1, 2, 0, 0);
+    queue.settle(1, at(0, 1), Verdict::Release(None), 0).unwrap();
+    queue.settle(1, at(1, 1), Verdict::Return(100), 0).unwrap();
+    queue.set_options(QueueOptions { first_pause_ms: 5, ..OPTIONS }, 0);
+    queue.tick(5);
+    assert_eq!(offsets(&queue.take(1, 2, 0, 5)), [0]);
+}
