@@ -1,11 +1,11 @@
 //! `RedriveDeadLetters`: stored progress, cursors, and partitions that other nodes lead.
 
-use crate::queue_edges::{JOBS, one_node};
+use crate::queue_edges::{JOBS, next, one_node, send, until_dead_letters};
 use crate::queues::client;
 use ottla_chaos::process::Cluster;
 use ottla_client::processing::redrive;
 use ottla_client::{Client, ProducerRecord, StartPosition, partition_for_key, v1};
-use ottla_proto::headers::failure;
+use ottla_proto::headers::{REPLAYED_FOR, REPLAYED_IN, failure};
 use v1::share_group_service_client::ShareGroupServiceClient;
 
 const DEAD: &str = "jobs-dead";
@@ -121,5 +121,30 @@ async fn no_letter_is_sent_if_its_progress_cannot_be_stored() -> anyhow::Result<
     write_letters(&client, &[&cause]).await?;
     assert!(redrive(&client, &client.producer(), JOBS, DEAD, &cause).await.is_err());
     assert_eq!(client.admin().describe_share_group(JOBS).await?.partitions[0].ready, 0);
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_marks_of_an_old_copy_and_of_a_redrive_do_not_route_the_next_stage()
+-> anyhow::Result<()> {
+    let (cluster, client) = one_node().await?;
+    for (queue, key) in [(JOBS, "one"), ("second", "two")] {
+        cluster.ottla(&["queue", "bind", queue, JOBS, "--routing-key", key])?;
+    }
+    let copy = ProducerRecord::keyed("two", "copy").with_header(REPLAYED_FOR, JOBS);
+    send(&client, copy.with_header(REPLAYED_IN, JOBS)).await?;
+    let [mut first, mut second] = [JOBS, "second"].map(|it| client.queue(it).open());
+    for round in 1..=2 {
+        let job = next(&mut first).await?;
+        assert_eq!(job.value_str(), "copy");
+        let headers = job.headers.clone();
+        send(&client, ProducerRecord { headers, ..ProducerRecord::keyed("two", "next") }).await?;
+        let stage = next(&mut second).await?;
+        assert_eq!(stage.offset, round);
+        stage.accept().await?;
+        job.reject("again").await?;
+        until_dead_letters(&client, round).await?;
+        redrive(&client, &client.producer(), JOBS, DEAD, "").await?;
+    }
     Ok(())
 }

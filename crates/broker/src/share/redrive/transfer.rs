@@ -31,8 +31,10 @@ impl Redrive<'_> {
         if self.image.feature_level >= FeatureLevel::KEYS_WITH_QUEUES {
             let query =
                 ShareRedrive { job: None, ..self.reopening(id, letter, topic, topic.partitions) };
+            let unused = send(self.call, &self.request.group, query).await?;
+            // An abandoned attempt may still arrive, and must not use up this number.
             return Ok(Method::Reopen {
-                sequence: send(self.call, &self.request.group, query).await?,
+                sequence: unused.max(self.call.broker.now_ms().unsigned_abs()),
             });
         }
         if topic.config.key_index.is_enabled() {
