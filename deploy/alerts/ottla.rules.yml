@@ -369,3 +369,11 @@ groups:
         annotations:
           summary: "topics have been waiting for a restore for an hour"
           runbook: docs/runbooks.md#ottlarestoreunfinished
+
+      - alert: OttlaKeysUnavailable
+        expr: sum(ottla_health_conditions{alert="OttlaKeysUnavailable"}) > 0
+        for: 5m
+        labels: {severity: warn}
+        annotations:
+          summary: "a leader cannot serve keys"
+          runbook: docs/runbooks.md#ottlakeysunavailable

@@ -613,6 +613,20 @@ tests:
               summary: "topics have been waiting for a restore for an hour"
               runbook: docs/runbooks.md#ottlarestoreunfinished
 
+  - name: a late key index warns
+    interval: 1m
+    input_series:
+      - {series: 'ottla_health_conditions{alert="OttlaKeysUnavailable"}', values: '1x70'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: OttlaKeysUnavailable, exp_alerts: []}
+      - eval_time: 6m
+        alertname: OttlaKeysUnavailable
+        exp_alerts:
+          - exp_labels: {severity: warn}
+            exp_annotations:
+              summary: "a leader cannot serve keys"
+              runbook: docs/runbooks.md#ottlakeysunavailable
+
   - name: a cluster without any running node pages
     interval: 1m
     input_series:

@@ -280,8 +280,17 @@ impl Target<'_> {
     /// Gives the filled topics their final options.
     pub(crate) async fn finish(&self) -> anyhow::Result<()> {
         let alter = |topic: &TopicEntry| {
-            let (admin, name, change) =
+            let (admin, name, mut change) =
                 (self.client.admin(), topic.name.clone(), afterwards(topic, self.feature_level));
+            // Earlier releases let an indexed topic inherit these.
+            if change.set.get("key.index").is_some_and(|it| it != "false") {
+                for option in ["cleanup.policy", "key.expiry.enable"] {
+                    if let Some(value) = self.cluster_options.and_then(|it| it.get(option)) {
+                        change.set.entry(option.to_owned()).or_insert_with(|| value.clone());
+                        change.unset.retain(|it| it != option);
+                    }
+                }
+            }
             async move {
                 let altered = admin.alter_topic(&name, change).await.map(drop);
                 altered.with_context(|| format!("the options of topic {name}"))

@@ -62,15 +62,6 @@ pub(crate) fn report(context: &Context) -> Integrity {
         }
         if let Some(error) = log.config().key_index.and(partition.index_error.lock().as_ref()) {
             add(format!("cannot index its keys: {error}"));
-        } else if log.config().key_index.is_some()
-            && partition.leading().is_some()
-            && partition.is_index_late()
-        {
-            let (reached, end) =
-                (log.key_index_status().map_or(0, |it| it.offsets.end), status.high_watermark);
-            add(format!(
-                "cannot serve keys yet: its leader has indexed up to offset {reached} of {end}"
-            ));
         }
         if log.has_lost_producers() {
             add("has lost producer state, which is not yet repaired".to_owned());

@@ -143,6 +143,17 @@ impl Replicas {
         Ok(index)
     }
 
+    /// The names of the partitions that this node leads without a usable key index.
+    #[must_use]
+    pub fn unindexed_partitions(&self) -> Vec<String> {
+        let led = self
+            .context
+            .all_partitions()
+            .into_iter()
+            .filter(|it| it.is_index_late() && it.leading().is_some());
+        led.map(|it| self.context.name(it.id)).collect()
+    }
+
     /// Rejects a batch that would break the history of a key.
     pub(super) fn check_keys(
         &self,

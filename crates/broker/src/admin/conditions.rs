@@ -30,6 +30,14 @@ impl Broker {
         );
         add(COORDINATOR_STUCK, self.stuck_coordinators());
         add(INTEGRITY, integrity(self).problems);
+        let unindexed = self.replicas.unindexed_partitions();
+        add(
+            KEYS_UNAVAILABLE,
+            Vec::from_iter(name_partitions(
+                "partitions whose leader cannot serve keys",
+                &unindexed,
+            )),
+        );
         add(MISCONFIGURED, (self.settings.warnings)(&image));
         add(MISCONFIGURED, self.key_placement.problems.lock().clone());
         add(BUCKET_FAILING, self.tier.iter().flat_map(|tier| tier.problems()).collect());
