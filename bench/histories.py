@@ -11,9 +11,8 @@ import argparse
 import json
 import os
 import tempfile
-import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ProcessPoolExecutor
 from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
@@ -32,8 +31,8 @@ INDEXED = ["key.index=true", "retention.ms=-1"]
 
 
 class Keys:
-    def __init__(self, cluster: DevCluster, topic: str) -> None:
-        self.connection, self.topic = (HTTPConnection(cluster.nodes[1].rest, timeout=60), topic)
+    def __init__(self, address: str, topic: str) -> None:
+        self.connection, self.topic = (HTTPConnection(address, timeout=60), topic)
 
     def call(self, path: str, value: str | None = None) -> Any:
         method, body = ("PUT", json.dumps({"value": value})) if value else ("GET", None)
@@ -53,6 +52,13 @@ class Keys:
         return time.monotonic() - started
 
 
+def read_until(address: str, end: float) -> float:
+    keys, seconds = Keys(address, "events"), 0.0
+    while time.monotonic() < end:
+        seconds = max(seconds, keys.load(str(KEYS // 2)))
+    return seconds
+
+
 def neighbours(folder: Path) -> None:
     def measure(title: str) -> None:
         times, end = [], time.monotonic() + SECONDS
@@ -63,12 +69,6 @@ def neighbours(folder: Path) -> None:
         cuts = quantiles(times, n=100)
         print(f"get {title}: p50 {cuts[49]:.2f} ms, p99 {cuts[98]:.2f} ms", flush=True)
 
-    def read() -> float:
-        keys, seconds = Keys(cluster, "events"), 0.0
-        while not done.is_set():
-            seconds = max(seconds, keys.load(str(KEYS // 2)))
-        return seconds
-
     with DevCluster(folder, "--nodes=1", binary=binary(release=True)) as cluster:
         for topic in "events", "other":
             Cluster(cluster).create(topic, INDEXED, 1, 1)
@@ -77,16 +77,15 @@ def neighbours(folder: Path) -> None:
         flags = ["-K:", "-Xcompression.codec=zstd", "-Xlinger.ms=500", "-l", folder / "events"]
         run("kcat", "-P", "-b", cluster.kafka, "-t", "events", *flags)
         (folder / "events").unlink()
-        other, done = Keys(cluster, "other"), threading.Event()
+        address = cluster.nodes[1].rest
+        other = Keys(address, "other")
         other.call("a", "1")
-        Keys(cluster, "events").load("0")
+        Keys(address, "events").load("0")
         measure("alone")
-        with ThreadPoolExecutor(READERS) as pool:
-            readers = [pool.submit(read) for _ in range(READERS)]
-            try:
-                measure(f"beside {READERS} readers")
-            finally:
-                done.set()
+        with ProcessPoolExecutor(READERS) as pool:
+            end = time.monotonic() + SECONDS
+            readers = [pool.submit(read_until, address, end) for _ in range(READERS)]
+            measure(f"beside {READERS} readers")
         print(f"the slowest history: {max(it.result() for it in readers):.1f} s")
 
 
@@ -97,7 +96,7 @@ def tiered(folder: Path) -> None:
         env = PROMPT | minio.node_environment(proxy.port)
         with DevCluster(folder / "dev", "--nodes=1", env=env, binary=binary(release=True)) as node:
             Cluster(node).create("events", INDEXED + EVICTED, 1, 1)
-            keys = Keys(node, "events")
+            keys = Keys(node.nodes[1].rest, "events")
             for _ in range(EVENTS):
                 keys.call("a", "1")
                 # Batches of this size make the largest downloads.
@@ -105,7 +104,7 @@ def tiered(folder: Path) -> None:
                     keys.call("filler", "x" * 32_000)
             Cluster(node).until_uploaded("events", local_bytes=0)
             proxy.delay, before = 0.03, proxy.response_bytes
-            seconds = Keys(node, "events").load("a")
+            seconds = Keys(node.nodes[1].rest, "events").load("a")
             print(f"tiered: {seconds:.1f} s, {(proxy.response_bytes - before) / 2**20:.0f} MiB")
 
 

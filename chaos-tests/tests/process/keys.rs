@@ -314,7 +314,12 @@ async fn evicted_keys_survive_a_move_damage_a_backup_and_a_mirror() -> anyhow::R
     let (bucket, hidden) = (dir.path().join("bucket/topics"), dir.path().join("hidden"));
     std::fs::rename(&bucket, &hidden)?;
     cluster.node(new).start()?;
+    let channel = cluster.node(new).channel()?;
     wait_until("health reports the index", async || {
+        // A lookup finds the damage.
+        let read =
+            v1::ReadKeyRequest { topic: TOPIC.to_owned(), key: "a".into(), ..Default::default() };
+        ensure!(KeyServiceClient::new(channel.clone()).read_key(read).await.is_err());
         let health = String::from_utf8(ottla(&cluster, &["cluster", "health"], b"")?.stdout)?;
         ensure!(health.contains("cannot index its keys"), "{health}");
         Ok(())

@@ -263,7 +263,12 @@ impl<'a> Indexer<'a> {
                     let has_moved = |now: &LocalPartition| {
                         now.status().is_some_and(|it| it.high_watermark != goal)
                     };
-                    drop(timeout(FLUSH_INTERVAL, self.partition.state().wait_for(has_moved)).await);
+                    let mut state = self.partition.state();
+                    tokio::select! {
+                        biased;
+                        () = self.partition.index_needed.notified() => {}
+                        _ = timeout(FLUSH_INTERVAL, state.wait_for(has_moved)) => {}
+                    }
                     flushed_at = Instant::now();
                 }
             }

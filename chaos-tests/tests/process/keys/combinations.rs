@@ -66,7 +66,10 @@ async fn a_move_and_a_restart_need_no_bucket() -> anyhow::Result<()> {
     let topic = client.keys(TOPIC);
     topic.append(Append::new((0..50_000).map(|it| record(&it.to_string(), "")))).await?;
     until_offloaded(&client, TOPIC).await?;
-    alter(&cluster, TOPIC, "local.retention.ms=-1")?;
+    // As in an outage, nothing more is uploaded or downloaded.
+    for option in ["local.retention.ms=-2", "remote.log.copy.disable=true"] {
+        alter(&cluster, TOPIC, option)?;
+    }
     for object in files(&dir.path().join("bucket/topics"), ".records") {
         std::fs::remove_file(object)?;
     }

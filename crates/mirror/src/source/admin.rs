@@ -4,7 +4,7 @@ use super::{Source, Topology, explain, unavailable};
 use crate::Result;
 use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::*;
-use ottla_metadata::records::MIRRORED_OPTIONS;
+use ottla_metadata::records::{KEY_OPTIONS, MIRRORED_OPTIONS};
 use std::collections::BTreeMap;
 
 /// Keeps a response with all options within the decoder's memory limit.
@@ -21,10 +21,12 @@ impl Source {
         topics: &[&str],
         all: bool,
     ) -> Result<BTreeMap<String, std::result::Result<Vec<Config>, String>>> {
+        // `durability` identifies Ottla. Kafka omits the names that it does not know.
+        let keys = || MIRRORED_OPTIONS.into_iter().chain(KEY_OPTIONS).chain(["durability"]);
         let resource = |name: &&str| DescribedResource {
             resource_type: TOPIC,
             resource_name: (*name).to_owned(),
-            configuration_keys: (!all).then(|| MIRRORED_OPTIONS.map(str::to_owned).into()),
+            configuration_keys: (!all).then(|| keys().map(str::to_owned).collect()),
         };
         let mut found = BTreeMap::new();
         for names in topics.chunks(TOPICS_PER_REQUEST) {

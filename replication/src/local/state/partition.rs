@@ -152,6 +152,8 @@ pub(crate) struct Partition {
     pub(crate) index_error: Mutex<Option<String>>,
     /// Since when the key index has been trying to reach a high watermark.
     pub(crate) index_behind_since: Mutex<Option<tokio::time::Instant>>,
+    /// Wakes the indexer, because a lookup may have discarded a damaged file.
+    pub(crate) index_needed: tokio::sync::Notify,
     index_gate: Mutex<key_index::IndexGate>,
     /// The last epoch in which this replica asked to stop leading, because its log has a gap.
     pub(crate) resigned_in: Mutex<Option<LeaderEpoch>>,
@@ -196,6 +198,7 @@ impl Partition {
             index_error: Mutex::default(),
             index_behind_since: Mutex::default(),
             index_gate: Mutex::default(),
+            index_needed: Default::default(),
             resigned_in: Mutex::default(),
             holes: Mutex::default(),
             divergence: Mutex::default(),

@@ -79,6 +79,7 @@ impl<'a> Lookup<'a> {
         if let Some(status) = index.covers(goal) {
             return Ok(status);
         }
+        index.partition.index_needed.notify_one();
         let advance = async {
             loop {
                 let turn = index.partition.indexing.lock().await;
@@ -156,8 +157,8 @@ impl<'a> Lookup<'a> {
     async fn read(&self, mut page: Page) -> Result<Page, ApiError> {
         let Indexer { context, partition, log, threads } = self.index;
         let failed = |error: String| offline(&context.name(partition.id), &error);
-        let (started, mut pool, mut prefetched) =
-            (Instant::now(), &threads.requests, BTreeSet::new());
+        let (started, mut prefetched) = (Instant::now(), BTreeSet::new());
+        let mut pool = if page.is_long { &threads.histories } else { &threads.requests };
         while let Some(offset) =
             page.next().filter(|_| page.records.is_empty() || started.elapsed() < PAGE_TIME)
         {
@@ -308,7 +309,7 @@ impl<'a> Lookup<'a> {
         let mut older = self.find(key, older, direction, limit + 1, Some(version)).await?.offsets;
         let beyond = older.get(limit).copied();
         older.truncate(limit);
-        page.pending = older.into();
+        page.set_pending(older);
         let mut page = self.read(page).await?;
         let next = page.pending.front().copied().or(beyond).or_else(|| {
             let last = latest?;

@@ -14,6 +14,10 @@ const MAX_SCANNED_BYTES: usize = 16 * 1024 * 1024;
 const STEP_BYTES: usize = 256 * 1024;
 const MIN_BATCH_COST: usize = 4096;
 
+/// A page with more records gives way to other requests.
+const SHORT_PAGE_RECORDS: usize = 16;
+const YIELD_RECORDS: u64 = 512;
+
 /// The memory of a record or a header, apart from its bytes.
 const OVERHEAD_BYTES: usize = 64;
 
@@ -23,6 +27,7 @@ pub(super) struct Page {
     pub(super) records: Vec<v1::ConsumedRecord>,
     /// The offset after the last indexed record that the log no longer has.
     pub(super) missing_to: Offset,
+    pub(super) is_long: bool,
     free_bytes: usize,
     scanned: usize,
 }
@@ -35,7 +40,12 @@ impl Page {
             free_bytes: max_bytes.max(1),
             scanned: 0,
             missing_to: 0,
+            is_long: false,
         }
+    }
+
+    pub(super) fn set_pending(&mut self, offsets: Vec<Offset>) {
+        (self.is_long, self.pending) = (offsets.len() > SHORT_PAGE_RECORDS, offsets.into());
     }
 
     /// The offset to read next, unless the page is complete or full.
@@ -84,6 +94,12 @@ impl Page {
         for record in decode_records(&batches.slice(..header.total_len())) {
             let record = record?;
             decoded += OVERHEAD_BYTES + record.value.as_ref().map_or(0, Bytes::len);
+            // The kernel would let a request that wakes on this CPU wait for a whole time slice.
+            if self.is_long
+                && (record.offset - header.base_offset) % YIELD_RECORDS == YIELD_RECORDS / 8
+            {
+                std::thread::yield_now();
+            }
             let is_last = Some(&record.offset) >= selected.last();
             found.extend(selected.contains(&record.offset).then_some((record.offset, record)));
             if is_last {
