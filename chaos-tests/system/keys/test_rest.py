@@ -201,7 +201,7 @@ def test_several_records_are_appended_once_or_not_at_all(rest):
     for others in ([VALUE], [VALUE, VALUE], [VALUE, {"json": None, "headers": {"type": "b"}}]):
         assert append(*others, idempotency_key="id").status == 422
     assert conflicting_version(append(VALUE, VALUE)) == 1
-    assert [append().status, append({"key": "b"}).status] == [400, 400]
+    assert [append().status, append({}).status, append(VALUE | {"key": "b"}).status] == [400] * 3
     assert [it["value"] for it in rest("GET", "a/history").body["records"]] == ["1", "null"]
 
 

@@ -72,7 +72,9 @@ pub async fn create(
         anyhow::bail!("a topic of queue {} was re-created during the backup", queue.name);
     }
     let is_copied = |name: &str| cut.topics.iter().any(|topic| topic.name == name);
-    queues.retain_mut(|queue| queue.export.select(|name| is_copied(name).then(|| name.to_owned())));
+    queues.retain_mut(|queue| {
+        queue.select(|name| is_copied(name).then(|| name.to_owned()), |it| warnings.push(it))
+    });
     let mut entries = copies.into_iter().map(|copied| copied.entry);
     let entry = |topic: &v1::TopicMetadata| {
         topic_entry(topic, entries.by_ref().take(topic.partitions.len()).collect())

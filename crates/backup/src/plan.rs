@@ -40,10 +40,23 @@ pub struct RestorePlan {
 
 impl RestorePlan {
     /// Reads all selected files on the calling thread.
-    pub fn load(args: RestoreOptions, progress: &dyn Progress) -> anyhow::Result<Self> {
+    pub fn load(mut args: RestoreOptions, progress: &dyn Progress) -> anyhow::Result<Self> {
         let mut manifest = Manifest::load(&args.dir)?;
         let all_groups = manifest.groups.len();
-        let (topics, mut queues) = chosen(&args, &mut manifest)?;
+        let (topics, mut queues) = chosen(&args, &mut manifest, progress)?;
+        // Renumbering would change the versions of keys, and make incomplete histories look complete.
+        let is_indexed =
+            |topic: &&TopicEntry| topic.options.get("key.index").is_some_and(|it| it != "false");
+        let sparse = topics
+            .iter()
+            .filter(is_indexed)
+            .find(|topic| topic.partitions.iter().any(|it| it.records < it.until));
+        if let Some(TopicEntry { name, .. }) = sparse.filter(|_| !args.keep_offsets) {
+            args.keep_offsets = true;
+            progress.warn(format!(
+                "using --keep-offsets, because {name} has a key index and gaps in its offsets"
+            ));
+        }
         let redrives: BTreeSet<_> =
             manifest.queues.iter().map(|one| progress_group(&one.queue)).collect();
         let mut offsets: Vec<_> = queues.iter().flat_map(Queue::offsets).collect();
@@ -77,15 +90,6 @@ impl RestorePlan {
                 )
             },
         ));
-        for topic in topics.iter().filter(|it| {
-            !args.keep_offsets && it.options.get("key.index").is_some_and(|it| it != "false")
-        }) {
-            warnings.push(format!(
-                "without --keep-offsets, the keys of {} may get other versions, and histories that \
-                 had lost records count as complete",
-                topic.name
-            ));
-        }
         warnings.into_iter().for_each(|it| progress.warn(it));
         Ok(Self { topics, groups, queues, manifest, options: args })
     }
@@ -113,6 +117,7 @@ impl RestoreOptions {
 fn chosen(
     args: &RestoreOptions,
     manifest: &mut Manifest,
+    progress: &dyn Progress,
 ) -> anyhow::Result<(Vec<TopicEntry>, Vec<Queue>)> {
     let names = args.selection.topics(manifest.topics.iter().map(|topic| &*topic.name))?;
     let names: Vec<String> = names.into_iter().map(str::to_owned).collect();
@@ -125,7 +130,7 @@ fn chosen(
     let rename = |old: &str| {
         Some(args.new_name.as_ref().unwrap_or(names.iter().find(|name| *name == old)?).clone())
     };
-    queues.retain_mut(|queue| queue.export.select(rename));
+    queues.retain_mut(|queue| queue.select(rename, |it| progress.warn(it)));
     let mut topics = manifest.topics.clone();
     topics.retain(|topic| names.contains(&topic.name));
     for topic in &mut topics {

@@ -53,6 +53,25 @@ impl Queue {
         Ok(Self { name: name.to_owned(), has_push: found.push.is_some(), export, topic_ids })
     }
 
+    /// See [`QueueExport::select`].
+    pub(crate) fn select(
+        &mut self,
+        rename: impl Fn(&str) -> Option<String>,
+        warn: impl FnOnce(String),
+    ) -> bool {
+        let pages =
+            self.export.0.iter().filter(|it| rename(&it.topic).is_some()).flat_map(|it| &it.jobs);
+        let mut letters = pages.flat_map(|page| &page.jobs).flat_map(|job| &job.letter);
+        if letters.any(|it| rename(&it.topic).is_none()) {
+            warn(format!(
+                "queue {} has redriven jobs, but their dead-letter topic is not included: those whose \
+             original was deleted are omitted",
+                self.name
+            ));
+        }
+        self.export.select(rename)
+    }
+
     /// Whether a topic was re-created after the export.
     pub(crate) fn is_outdated(&self, topics: &[v1::TopicMetadata]) -> bool {
         let has_other_id = |(name, id): &(String, Bytes)| {

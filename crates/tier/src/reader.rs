@@ -132,7 +132,8 @@ impl Bucket {
         };
         if max_bytes > 1 {
             // Small blocks share a request. Ranges are aligned, so that the next read starts no other.
-            let end = (block.position + 1).next_multiple_of(BLOCK_BYTES as u64);
+            let end = (block.position + 1)
+                .next_multiple_of(max_bytes.min(BLOCK_BYTES).next_power_of_two() as u64);
             if let count @ 2.. = later.partition_point(|it| it.position < end) {
                 self.prefetch(id, entry, &index.blocks_from(offsets.start)[..=count]);
             }

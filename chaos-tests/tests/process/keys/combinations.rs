@@ -30,7 +30,7 @@ async fn a_redrive_changes_no_history_and_needs_only_one_of_the_records() -> any
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_incomplete_history_needs_a_snapshot_or_consent() -> anyhow::Result<()> {
-    let (_dir, cluster, client) = start(1).await?;
+    let (dir, cluster, client) = start(1).await?;
     cluster.create_topic(TOPIC, 1, &INDEXED).await?;
     let topic = client.keys(TOPIC);
     topic.append(Append::new(["100", "-90", "50"].map(|it| record("a", it)))).await?;
@@ -51,6 +51,13 @@ async fn an_incomplete_history_needs_a_snapshot_or_consent() -> anyhow::Result<(
     assert_eq!([balance(10, Some(1), false).await?, balance(0, None, true).await?], [60, 50]);
     let output = ottla(&cluster, &["get", TOPIC, "a", "--history"], b"")?;
     assert!(String::from_utf8(output.stderr)?.contains("may be incomplete"));
+    let backup = dir.path().join("backup").display().to_string();
+    cluster.ottla(&["backup", "create", &backup])?;
+    cluster.ottla(&["backup", "restore", &backup, "--topic", TOPIC, "--as=copy"])?;
+    assert_eq!(
+        client.keys("copy").history("a", HistoryOptions::default()).await?.cleaned_offset,
+        2
+    );
     Ok(())
 }
 

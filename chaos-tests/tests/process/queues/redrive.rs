@@ -148,3 +148,23 @@ async fn the_marks_of_an_old_copy_and_of_a_redrive_do_not_route_the_next_stage()
     }
     Ok(())
 }
+
+#[tokio::test]
+async fn retention_keeps_a_letter_from_its_redrive_on() -> anyhow::Result<()> {
+    let (_dir, cluster, client) = crate::tiering::start(1).await?;
+    cluster.create_topic(JOBS, 1, &[]).await?;
+    cluster.create_topic(DEAD, 1, &[("segment.bytes", "4096")]).await?;
+    let until_start = async |offset| {
+        ottla_chaos::process::wait_until("retention has run", async || {
+            anyhow::ensure!(client.offset_of(DEAD, 0, StartPosition::Start).await? == offset);
+            Ok(())
+        })
+        .await
+    };
+    write_letters(&client, &[&"a".repeat(4_096), &"b".repeat(4_096)]).await?;
+    assert_eq!(redrive(&client, &client.producer(), JOBS, DEAD, "b").await?, 1);
+    cluster.ottla(&["topic", "alter", DEAD, "--config=retention.ms=1"])?;
+    until_start(1).await?;
+    next(&mut client.work_queue(JOBS).open()).await?.accept().await?;
+    until_start(2).await
+}

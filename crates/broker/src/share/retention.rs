@@ -18,6 +18,9 @@ use tokio::time::{MissedTickBehavior, interval};
 /// A starting node deletes no old records until it has received a report.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
+/// A redrive causes an early report, because its letters may be about to expire.
+const MIN_REPORT_INTERVAL: Duration = Duration::from_millis(200);
+
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sends reports until the node stops.
@@ -26,7 +29,15 @@ pub(crate) async fn run(broker: &Broker) {
     let mut ticks = interval(REPORT_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        ticks.tick().await;
+        let redriven = async {
+            tokio::time::sleep(MIN_REPORT_INTERVAL).await;
+            broker.shares.router.coordinator.until_letters_needed().await;
+        };
+        tokio::select! {
+            biased;
+            _ = ticks.tick() => {}
+            () = redriven => {}
+        }
         // First, so that a report never claims to be newer than its content.
         let positions = positions(&metadata.image(), replicas);
         let needed = broker.shares.router.coordinator.needed().await;

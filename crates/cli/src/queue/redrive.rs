@@ -42,6 +42,10 @@ fn topics(found: &ottla_client::v1::DescribeShareGroupResponse) -> BTreeSet<Stri
 pub(super) async fn run(args: &Redrive) -> anyhow::Result<()> {
     let client = args.connection.client().await?;
     let found = client.admin().describe_share_group(&args.queue).await?;
+    anyhow::ensure!(
+        !found.partitions.is_empty() || found.group.as_ref().is_none_or(|it| it.dead_letters == 0),
+        "the queue has dead letters, but you may not describe its topics: a redrive needs Write on them"
+    );
     let producer = client.producer();
     let cause = args.cause.as_deref().unwrap_or_default();
     let (mut sent, mut skipped) = (0, Vec::new());

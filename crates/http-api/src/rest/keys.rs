@@ -143,6 +143,12 @@ pub(super) async fn append(
     request: Request,
 ) -> Result<Response, Failure> {
     let mut call = api.receive::<Body>(request).await?;
+    if !call.body.records.iter().all(Record::names_value) {
+        return Err(ApiError::invalid(
+            "each record needs `value` or `json`; a null `value` deletes the key",
+        )
+        .into());
+    }
     let _reserved = body::reserve(&call.connection, call.body.records.len()).await?;
     let records = call.body.records.drain(..).enumerate().map(convert).collect::<Result<_, _>>()?;
     Box::pin(put(&api, &call, &uri, records)).await

@@ -54,6 +54,10 @@ pub(super) struct Record {
 }
 
 impl Record {
+    pub(super) fn names_value(&self) -> bool {
+        self.value.is_some() || self.json.is_some()
+    }
+
     /// `index` is its position in the request.
     pub(super) fn convert(self, index: usize) -> Result<v1::Record, ApiError> {
         let Self { key, value, json, headers, timestamp, .. } = self;

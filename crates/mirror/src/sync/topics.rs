@@ -60,7 +60,9 @@ pub(super) async fn differing_options(
         for (name, here, _) in
             image.topic_by_name(&topic).into_iter().flat_map(|it| it.config.entries())
         {
-            let there = own.get(name).filter(|there| **there != here);
+            let there = own
+                .get(name)
+                .filter(|there| **there != here && (here != "checking" || *there != "true"));
             all.extend(there.map(|there| {
                 format!("topic `{topic}` has {name}={here} here, and {there} at the source")
             }));

@@ -83,6 +83,16 @@ impl TopicConfig {
             let expected = "delete with key.index, because compaction deletes the history of keys. To \
             accept the loss, set both cleanup.policy and key.expiry.enable=true on the topic";
             ("cleanup.policy", self.cleanup_policy.to_string(), expected)
+        } else if self.key_index.is_enabled()
+            && old.remote_storage_enable
+            && !self.remote_storage_enable
+            && self.remote_log_delete_on_disable
+            && self.options.remote_log_delete_on_disable.is_none()
+            && !has_consent
+        {
+            let expected = "true with key.index, because the history in the bucket would be deleted. To \
+                accept the loss, set key.expiry.enable=true on the topic";
+            ("remote.storage.enable", false.to_string(), expected)
         } else if was_indexed
             && self.key_index.is_enabled()
             && self.key_partitioner != old.key_partitioner
@@ -135,8 +145,8 @@ impl TopicConfig {
     /// The option, and its remedy.
     pub fn check_key_index(&self) -> Result<(), ConfigError> {
         const UNLIMITED: &str = "-1 with key.index, because retention deletes the history of keys. \
-            If only the latest values matter, set cleanup.policy=compact instead. To accept the loss, \
-            set key.expiry.enable=true";
+            If only the latest values matter, create the topic with cleanup.policy=compact. To accept \
+            the loss, set key.expiry.enable=true on the topic";
         let retention = Some(self.total_retention()).filter(|_| !self.key_expiry_enable);
         let (name, value, expected) = match retention.map_or((None, None), |it| (it.ms, it.bytes)) {
             _ if !self.key_index.is_enabled() => return Ok(()),
@@ -168,7 +178,7 @@ mod tests {
 
     #[test]
     fn history_is_lost_only_with_the_consent_of_the_topic() {
-        let indexed = config("key.index=true");
+        let indexed = config("key.index=true remote.storage.enable=true");
         for (options, from_plain, from_indexed) in [
             ("", true, true),
             ("cleanup.policy=compact", true, false),
@@ -178,6 +188,7 @@ mod tests {
             ("; key.expiry.enable=true retention.ms=1", false, false),
             ("key.expiry.enable=true; retention.ms=1", true, true),
             ("key.partitioner=crc32", true, false),
+            ("; remote.log.delete.on.disable=true", true, false),
         ] {
             let new = config(&format!("key.index=true {options}"));
             let results =

@@ -246,21 +246,25 @@ fn index_batches(
         if header.next_offset() <= tail.end {
             continue;
         }
-        if u64::from(header.record_count) < header.next_offset() - header.base_offset {
-            tail.sparse_to = header.next_offset();
-        }
+        // The last offsets that have keyed records without a gap.
+        let mut dense = header.base_offset..header.base_offset;
         if !(header.is_control()
             || header.is_placeholder()
             || aborted.iter().any(|it| it.contains(&header)))
         {
             for_each_key(&header, &batches[range], |delta, key| {
                 let offset = header.base_offset + u64::from(delta);
+                dense = if dense.end == offset { dense.start } else { offset }..offset + 1;
                 if offset >= tail.end && entries.len() < STEP_ENTRIES {
                     entries.push(Entry { hash: hasher.hash(key).as_u64(), offset });
                     tail.misplaced =
                         if space.contains(key) { tail.misplaced } else { Some(offset) };
                 }
             })?;
+        }
+        let end = header.next_offset();
+        if u64::from(header.record_count) < end - header.base_offset {
+            tail.sparse_to = tail.sparse_to.max(if dense.end == end { dense.start } else { end });
         }
         (tail.end, tail.epoch) = (header.next_offset(), header.leader_epoch);
         if let Some(last) = entries.get(STEP_ENTRIES - 1) {

@@ -62,7 +62,7 @@ pub(super) struct Coverage {
     pub(super) misplaced: Option<Offset>,
     #[serde(default)]
     pub(super) partitioner: Partitioner,
-    /// The end of the last batch that lacked records. Another replica may have compacted it.
+    /// Offsets below it lacked records, for example because another replica had compacted them.
     #[serde(default)]
     pub(super) sparse_to: Offset,
 }

@@ -3,11 +3,13 @@
 use super::KeyHash;
 use super::dense::DenseSet;
 use ottla_proto::Offset;
+use ottla_proto::redrive::SPARE_OFFSETS;
 use std::collections::BTreeMap;
 
 /// The open jobs of each key. The first of them may be worked on.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Order {
+    /// The bit of spare offsets is inverted, so that redriven jobs come first.
     jobs: DenseSet<(KeyHash, Offset)>,
     /// Jobs that stay first, even if one with a lower offset enters.
     pinned: BTreeMap<KeyHash, Offset>,
@@ -17,14 +19,14 @@ impl Order {
     /// Adds a job, if it is not here. False: it waits for an earlier one.
     pub(super) fn enter(&mut self, key: Option<KeyHash>, offset: Offset) -> bool {
         let Some(key) = key else { return true };
-        self.jobs.insert((key, offset), ());
+        self.jobs.insert((key, offset ^ SPARE_OFFSETS), ());
         self.first(key) == Some(offset)
     }
 
     /// Removes a job that is done. Returns the one that need not wait any more.
     pub(super) fn leave(&mut self, key: Option<KeyHash>, offset: Offset) -> Option<Offset> {
         let key = key?;
-        self.jobs.remove((key, offset))?;
+        self.jobs.remove((key, offset ^ SPARE_OFFSETS))?;
         if self.pinned.get(&key) == Some(&offset) {
             self.pinned.remove(&key);
         }
@@ -41,7 +43,8 @@ impl Order {
     }
 
     pub(super) fn first(&self, key: KeyHash) -> Option<Offset> {
-        let lowest = || Some(self.jobs.range((key, 0)..(key, Offset::MAX)).next()?.0.1);
+        let lowest =
+            || Some(self.jobs.range((key, 0)..(key, Offset::MAX)).next()?.0.1 ^ SPARE_OFFSETS);
         self.pinned.get(&key).copied().or_else(lowest)
     }
 }

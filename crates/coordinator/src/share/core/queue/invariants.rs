@@ -11,7 +11,7 @@ impl Queue {
     /// If an index differs from the jobs, or a job waits for nothing.
     pub(crate) fn check_invariants(&self) {
         let mut expected =
-            Self { options: self.options, order: self.order.only_pins(), ..Self::default() };
+            Self { options: self.options, order: self.order_of_spares(), ..Self::default() };
         for (offset, job) in self.open.iter() {
             assert!(!self.is_unread(offset), "job {offset} is open but unread");
             expected.index(offset, &job, true);

@@ -83,9 +83,9 @@ impl Queue {
     pub fn select(&self, selection: Selection) -> Option<(Millis, Offset)> {
         if selection.newest
             && self.leased.len() < self.options.max_leased
-            && let Some((_, offset)) = self.fresh.keys().next_back()
+            && let Some(newest) = self.newest()
         {
-            return Some((self.open.get(offset)?.timing.since.get(), offset));
+            return Some(newest);
         }
         let pick =
             |jobs: &DenseSet<_>| Some(jobs.iter().nth(selection.skip.checked_rem(jobs.len())?)?.0);
@@ -95,6 +95,26 @@ impl Queue {
             .chain(retry)
             .min()
             .filter(|_| self.leased.len() < self.options.max_leased)
+    }
+
+    /// Passes over the keys that have failed, because a key often stands for a tenant.
+    fn newest(&self) -> Option<(Millis, Offset)> {
+        const SAMPLE: usize = 256;
+        const MAX_PASSED: usize = 4_000;
+        let (_, last) = self.fresh.keys().next_back()?;
+        let started = self.times.keys().take(SAMPLE).chain(self.retries.keys().take(SAMPLE));
+        let failed = started
+            .filter_map(|(_, offset)| self.open.get(offset))
+            .filter(|job| job.deliveries > u16::from(job.state.is_leased()));
+        let failed = BTreeSet::from_iter(failed.filter_map(|job| job.key));
+        let healthy = self.fresh.keys().rev().take(MAX_PASSED).find_map(|(_, offset)| {
+            let job = self.open.get(offset)?;
+            job.key
+                .is_none_or(|key| !failed.contains(&key))
+                .then_some((job.timing.since.get(), offset))
+        });
+        // It still ranks above retries, and below the healthy jobs of other partitions.
+        healthy.or(Some((self.open.get(last)?.timing.since.get() / 2, last)))
     }
 
     /// Leases up to `most` jobs, except suspects. Deducts the retries among them from `selection`.

@@ -2,7 +2,6 @@
 
 use super::{Queue, State};
 use crate::share::core::kept::block_of;
-use crate::share::core::order::Order;
 use crate::share::core::timing::Time;
 use crate::share::core::{Death, Millis, QueueOptions};
 use ottla_proto::Offset;
@@ -56,8 +55,7 @@ impl Queue {
 
     /// Recomputes which jobs wait for their key.
     pub(super) fn reorder(&mut self) {
-        self.order =
-            if self.options.is_ordered { self.order.only_pins() } else { Order::default() };
+        self.order = self.order_of_spares();
         for (offset, job) in self.open.clone().iter().filter(|(_, job)| !job.state.is_dead()) {
             match job.state.is_waiting() {
                 true => self.enqueue(offset, job.key),

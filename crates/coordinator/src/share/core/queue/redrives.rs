@@ -1,6 +1,7 @@
 //! Redriven jobs. A job is reopened at its offset, and its record is read from its dead letter.
 
 use super::{Job, Open, Queue, State};
+use crate::share::core::order::Order;
 use crate::share::core::timing::Time;
 use crate::share::core::{LetterRef, Millis};
 use ottla_proto::redrive::{SPARE_OFFSETS, spare_offset};
@@ -95,6 +96,16 @@ impl Queue {
         if self.order.enter(Some(key), offset) && state == Some(State::Ready) {
             self.becomes(first, State::Behind);
         }
+    }
+
+    /// The order without the jobs at ordinary offsets, which can then enter in ascending order.
+    pub(super) fn order_of_spares(&self) -> Order {
+        let mut order =
+            if self.options.is_ordered { self.order.only_pins() } else { Order::default() };
+        for (offset, job) in self.open.range(SPARE_OFFSETS..Offset::MAX) {
+            order.enter(self.ordering(job.key).filter(|_| !job.state.is_dead()), offset);
+        }
+        order
     }
 
     /// The dead letter of a job, if it was redriven.

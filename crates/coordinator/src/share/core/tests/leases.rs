@@ -45,3 +45,17 @@ fn a_stalled_worker_gets_one_new_job_at_a_time_while_another_responds() {
     assert_eq!(take(&mut group, 9, 30_000), []);
     assert_eq!(take(&mut group, 2, 50_000), [(0, 0), (0, 1)], "no other worker takes them");
 }
+
+#[test]
+fn the_newest_job_is_that_of_a_key_without_failures() {
+    let mut queue = Queue::begin(0, QueueOptions { is_ordered: false, ..OPTIONS }, 0);
+    queue.read(
+        (0..5).map(|offset| Job { offset, key: key(1 + offset % 2), ..Job::default() }),
+        5,
+        0,
+    );
+    let failed = queue.take(1, 1, 0, 0)[0];
+    queue.settle(1, failed, Verdict::Release(None), 0).unwrap();
+    let newest = &mut Selection { newest: true, ..Selection::default() };
+    assert_eq!(offsets(&queue.acquire(Lease::default(), 4, newest, 0)), [3, 1, 4, 2]);
+}

@@ -65,7 +65,7 @@ fn a_redriven_job_takes_no_offset_of_another_job() {
     queue.read([job(1), job(2)], 3, 0);
     assert_eq!(queue.clone().skip(3), 6);
     let expected =
-        [[0, 1, 2].map(|it| (it, None)), [0, 1, 2].map(|it| (spare_offset(it), Some(letter(it))))];
+        [[0, 1, 2].map(|it| (spare_offset(it), Some(letter(it)))), [0, 1, 2].map(|it| (it, None))];
     assert_eq!(drain(&mut queue), expected.concat());
 }
 
