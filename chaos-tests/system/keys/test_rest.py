@@ -193,7 +193,7 @@ def test_the_topic_must_exist_and_have_an_index(dev, client):
 @pytest.mark.quick
 def test_several_records_are_appended_once_or_not_at_all(rest):
     def append(*records, **headers):
-        return rest("POST", "a/history", {"records": records}, if_none_match="*", **headers)
+        return rest("POST", "a/history", {"records": list(records)}, if_none_match="*", **headers)
 
     first = append(VALUE, {"json": None}, idempotency_key="id")
     assert (first.body["offset"], first.etag) == (1, rest("GET", "a").etag)

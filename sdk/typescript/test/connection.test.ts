@@ -185,12 +185,11 @@ for (const secure of [false, true]) {
 
 test("a client reads the environment when it is created, and reports its version", async (t) => {
   const { cluster, cli } = await setup(t, { secure: true });
-  replaceEnv(t, cluster.env);
+  replaceEnv(t, { ...cluster.env });
   await using client = new Client();
   const producer = client.producer();
   process.env.OTTLA_BOOTSTRAP = "not an address";
   await producer.send("t", "");
-  delete process.env.OTTLA_BOOTSTRAP;
   const { version } = JSON.parse(readFileSync(new URL("../package.json", import.meta.url), "utf8"));
   assert.match(cli("cluster clients"), new RegExp(`ottla-typescript.*${version}`));
 });
