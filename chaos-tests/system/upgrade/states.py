@@ -152,6 +152,29 @@ class Binding(Queue):
         assert self.work() == self.written[-1]
 
 
+class Redrive(Queue):
+    """Each check finishes the job that the previous one has redriven."""
+
+    level = 5
+
+    def create(self):
+        super().create()
+        self.redrive()
+
+    def redrive(self):
+        self.write()
+        with self.join() as worker:
+            worker.take(TIMEOUT).reject("a bug")
+        wait_until("the redrive", lambda: self.cli.json("queue", "redrive", self.name)["sent"], 1)
+
+    def check(self):
+        self.finish()
+        self.redrive()
+
+    def finish(self):
+        assert self.work() == self.written[-1]
+
+
 class User(State):
     def create(self):
         super().create()
@@ -222,4 +245,4 @@ class Keys(State):
             assert [it.text() for it in client.keys(self.name).history("a")] == self.written
 
 
-KINDS = (Offsets, Transactions, Lease, Binding, User, Mirror, Tiered, Keys)
+KINDS = (Offsets, Transactions, Lease, Binding, Redrive, User, Mirror, Tiered, Keys)
