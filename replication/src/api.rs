@@ -30,6 +30,8 @@ pub const INVALID_RECORDS: &str = "invalid_records";
 /// Options of a produce request.
 #[derive(Clone, Debug)]
 pub struct ProduceOptions {
+    /// Fails the write if the topic has another ID.
+    pub topic_id: Option<ottla_proto::TopicId>,
     /// Which acknowledgements the write needs.
     pub acks: Acks,
     /// Limit for all waiting: for memory, for a leader, and for the acks.
@@ -45,7 +47,7 @@ impl ProduceOptions {
     /// Accepts any leader epoch, and is not traced.
     #[must_use]
     pub fn new(acks: Acks, deadline: Instant) -> Self {
-        Self { acks, deadline, leader_epoch: None, trace_parent: String::new() }
+        Self { topic_id: None, acks, deadline, leader_epoch: None, trace_parent: String::new() }
     }
 }
 

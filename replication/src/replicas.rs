@@ -234,7 +234,8 @@ impl Replicas {
         mut batch: ValidBatch,
         options: ProduceOptions,
     ) -> Result<ProduceTicket, ApiError> {
-        let ProduceOptions { acks, deadline, leader_epoch: epoch, trace_parent } = options;
+        let ProduceOptions { topic_id, acks, deadline, leader_epoch: epoch, trace_parent } =
+            options;
         let bytes = batch.len().max(MIN_REQUEST_BYTES);
         tokio::task::coop::consume_budget().await;
         let spare = || self.take_spare_memory(topic, partition, bytes);
@@ -244,6 +245,10 @@ impl Replicas {
             None => Box::pin(self.reserve(bytes, (topic, partition), deadline)).await?,
         };
         let (target, leader_epoch, entry) = self.enter(topic, partition, bytes, deadline).await?;
+        // The topic may have been re-created during any wait since the caller checked it.
+        if topic_id.is_some_and(|it| it != target.id.topic) {
+            return Err(ottla_metadata::controller::unknown_topic(topic));
+        }
         // Nodes' own writes, such as those of group coordinators, may use more of the disk,
         // and may be as large as a batch can be.
         if epoch.is_none() {

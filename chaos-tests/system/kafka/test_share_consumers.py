@@ -6,7 +6,12 @@ from urllib.request import Request, urlopen
 
 import pytest
 from confluent_kafka import Producer
-from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
+from confluent_kafka.admin import (
+    AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+)
 
 from system.harness.process import LineProcess
 from system.harness.wait import TIMEOUT, wait_until

@@ -4,7 +4,13 @@ import zlib
 
 import ottla
 import pytest
-from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka import (
+    Consumer,
+    KafkaError,
+    KafkaException,
+    Producer,
+    TopicPartition,
+)
 from kafka import KafkaProducer
 from kafka.errors import InvalidRecordError
 

@@ -28,6 +28,11 @@ async fn errors_are_typed() {
     assert!(fetch("t", 0, 1).await.expect("the end itself").batches.is_empty());
     let large = leader.produce("t", &"x".repeat(200)).await.expect_err("too large");
     assert_eq!(large.reason, R::RecordTooLarge);
+    let topic_id = Some(ottla_proto::TopicId::random());
+    let options =
+        ProduceOptions { topic_id, ..ProduceOptions::new(Acks::All, Instant::now() + PATIENCE) };
+    let replaced = leader.replicas.produce("t", 0, batch(&["x"]), options).await;
+    assert_eq!(replaced.err().map(reason), Some(R::UnknownTopic));
     let follower = three.node(other).produce("t", "x").await.expect_err("not the leader");
     assert_eq!((follower.reason, follower.is_indefinite()), (R::NotLeader, false));
     assert_eq!(leader.read_all("t").await, ["one"]);

@@ -156,24 +156,7 @@ impl Partitions {
 
     fn check_topic(&self, topic: &str, expected: Option<TopicId>) -> Result<(), ApiError> {
         self.metadata.image().check_restored(topic)?;
-        self.check_topic_id(topic, expected)
-    }
-
-    pub(super) fn check_topic_id(
-        &self,
-        topic: &str,
-        expected: Option<TopicId>,
-    ) -> Result<(), ApiError> {
-        let Some(expected) = expected else { return Ok(()) };
-        // The partition lookup reports an unknown topic.
-        match self.replicas.images().borrow().topic_by_name(topic) {
-            Some(found) if found.id != expected => {
-                let message =
-                    format!("topic {topic:?} was deleted and recreated since it was read");
-                Err(ApiError::new(R::UnknownTopic, message).with("topic_id_now", found.id))
-            }
-            _ => Ok(()),
-        }
+        check_topic_id(&self.replicas.images().borrow(), topic, expected)
     }
 
     async fn fetch_from(&self, leader: &Leader, params: &FetchParams) -> Result<Fetched, ApiError> {
@@ -330,5 +313,20 @@ impl Partitions {
                 self.replicas.produce(topic, index, batch, options).await?.wait().await.map(drop)
             }
         }
+    }
+}
+
+pub(super) fn check_topic_id(
+    image: &Image,
+    topic: &str,
+    expected: Option<TopicId>,
+) -> Result<(), ApiError> {
+    // The partition lookup reports an unknown topic.
+    match expected.and_then(|id| image.topic_by_name(topic).filter(|it| it.id != id)) {
+        Some(found) => {
+            let message = format!("topic {topic:?} was deleted and recreated since it was read");
+            Err(ApiError::new(R::UnknownTopic, message).with("topic_id_now", found.id))
+        }
+        None => Ok(()),
     }
 }

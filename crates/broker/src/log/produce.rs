@@ -101,11 +101,19 @@ impl Produce {
         let throttle = context.quota.charge(Quota::ProducerBytes, batch.len());
         let (bytes, record_count) = (batch.len() as u64, batch.header().record_count);
         let mut span = span(broker, &trace_parent, &topic, partition, record_count);
-        let options =
-            ProduceOptions { acks, deadline, leader_epoch: None, trace_parent: span.traceparent() };
+        let options = ProduceOptions {
+            topic_id: expected_id,
+            acks,
+            deadline,
+            leader_epoch: None,
+            trace_parent: span.traceparent(),
+        };
         let queued = async {
             broker.check_not_stale()?;
-            broker.partitions.check_topic_id(&topic, expected_id)?;
+            if expected_id.is_some() {
+                // The replicas may still accept writes to the deleted topic.
+                super::partitions::check_topic_id(&broker.metadata.image(), &topic, expected_id)?;
+            }
             check_size(broker, &topic, &batch)?;
             if broker.shares.full.has_any() {
                 Box::pin(broker.shares.full.check(broker, context, &topic, &batch)).await?;
