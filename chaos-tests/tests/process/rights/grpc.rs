@@ -388,6 +388,7 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
         ("ottla.internal.v1.ControllerService/ReportLogs", nothing(), ToBeNode),
         ("ottla.internal.v1.ControllerService/ReportUsage", nothing(), ToBeNode),
         ("ottla.internal.v1.ReplicationService/HashRecords", nothing(), ToBeNode),
+        ("ottla.internal.v1.ReplicationService/ReadKeyIndex", nothing(), ToBeNode),
         ("ottla.internal.v1.ReplicationService/ReadReplica", nothing(), ToBeNode),
         ("ottla.internal.v1.ControllerService/AllocateProducerIds", nothing(), ToBeNode),
         ("ottla.internal.v1.ControllerService/Administer", nothing(), ToBeNode),
