@@ -97,15 +97,23 @@ impl Queue {
             .filter(|_| self.leased.len() < self.options.max_leased)
     }
 
-    /// Passes over the keys that have failed, because a key often stands for a tenant.
+    /// Passes over the keys whose jobs fail or hang, because a key often stands for a tenant.
     fn newest(&self) -> Option<(Millis, Offset)> {
         const SAMPLE: usize = 256;
         const MAX_PASSED: usize = 4_000;
         let (_, last) = self.fresh.keys().next_back()?;
         let started = self.times.keys().take(SAMPLE).chain(self.retries.keys().take(SAMPLE));
-        let failed = started
-            .filter_map(|(_, offset)| self.open.get(offset))
-            .filter(|job| job.deliveries > u16::from(job.state.is_leased()));
+        let ends = self.leases.keys().filter_map(|offset| match self.open.get(*offset)?.state {
+            State::Leased(until) => Some(until.get()),
+            _ => None,
+        });
+        // A job hangs if it was leased long before the latest one.
+        let overdue = ends.max().unwrap_or(0).saturating_sub((self.options.lease_ms / 8).into());
+        let failed =
+            started.filter_map(|(_, offset)| self.open.get(offset)).filter(|job| match job.state {
+                State::Leased(until) => job.deliveries > 1 || until.get() < overdue,
+                _ => job.deliveries > 0,
+            });
         let failed = BTreeSet::from_iter(failed.filter_map(|job| job.key));
         let healthy = self.fresh.keys().rev().take(MAX_PASSED).find_map(|(_, offset)| {
             let job = self.open.get(offset)?;

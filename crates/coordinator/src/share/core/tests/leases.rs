@@ -55,7 +55,9 @@ fn the_newest_job_is_that_of_a_key_without_failures() {
         0,
     );
     let failed = queue.take(1, 1, 0, 0)[0];
+    let mut hanging = queue.clone();
     queue.settle(1, failed, Verdict::Release(None), 0).unwrap();
     let newest = &mut Selection { newest: true, ..Selection::default() };
     assert_eq!(offsets(&queue.acquire(Lease::default(), 4, newest, 0)), [3, 1, 4, 2]);
+    assert_eq!(offsets(&hanging.acquire(Lease::default(), 4, newest, 500)), [4, 3, 1, 2]);
 }
