@@ -102,7 +102,7 @@ def test_waits_for_the_index(browser: Browser, tmp_path: Path) -> None:
         transaction["producer"] = started["producer"]
         write = {"topic": "orders", "records": {"records": [{"value": [120]}]}}
         browser.rpc("Produce", transaction | write, "orders/0")
-        cluster.cli("topic", "alter", "orders", *INDEXED)
+        cluster.cli("topic", "alter", "orders", "--config=key.index=checking", *INDEXED[2:])
         browser.press("Look up")
         browser.see("The key index is being built")
         browser.picture("key-index-building")
