@@ -175,7 +175,7 @@ async fn put<T>(
     if read.key.len() * records.len() > ottla_proto::STANDARD_BATCH_BYTES {
         return Err(ApiError::new(
             v1::ErrorReason::RecordTooLarge,
-            "the key is too long for so many records",
+            "the key is too long for this many records",
         )
         .into());
     }

@@ -25,7 +25,7 @@ const PART_TIMEOUT: Duration = Duration::from_secs(60);
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(300);
 
-/// After so many failed requests in a row, a follower may join the ISR with any index.
+/// After this many consecutive failed requests, a follower may join the ISR with any index.
 const MAX_UNANSWERED: u32 = 10;
 
 /// Shared by the partitions of a data directory.
