@@ -178,6 +178,11 @@ impl Replicas {
         self.context.holds.write().hear(needs);
     }
 
+    /// Briefly protects a partition's records from retention, starting at an offset.
+    pub fn lease(&self, id: PartitionId, from: ottla_proto::Offset) {
+        self.context.holds.write().lease(id, from, self.context.clock.now());
+    }
+
     /// Applies new limits, to running work too. The credit per leader applies to new
     /// connections only.
     pub fn set_limits(&self, limits: Limits) {

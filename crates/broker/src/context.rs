@@ -128,7 +128,8 @@ impl RequestContext {
         self.connection.as_ref().map(|connection| connection.accepted_at)
     }
 
-    pub(crate) fn authorize(&self, permission: &Permission<'_>) -> Result<(), ApiError> {
+    /// Checks a permission. [`Broker::call`](crate::Broker::call) does so for each operation.
+    pub fn authorize(&self, permission: &Permission<'_>) -> Result<(), ApiError> {
         self.authorizer.authorize(&self.principal, permission)
     }
 

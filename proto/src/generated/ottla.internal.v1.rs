@@ -3739,6 +3739,9 @@ pub struct HoldRequest {
     pub coordinators: ::prost::alloc::vec::Vec<HeldByCoordinator>,
     #[prost(message, optional, tag = "4")]
     pub full: ::core::option::Option<FullTopics>,
+    /// Dead letters that are being redriven. They are held until their queue can have reported them.
+    #[prost(message, optional, tag = "5")]
+    pub lease: ::core::option::Option<HeldPartition>,
 }
 /// The topics of a node's queues that have reached their length limit.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -12,7 +12,7 @@ mod transfer;
 use super::admin::send;
 use super::dead_letter::rejects_record;
 use super::job::header_text;
-use super::partition_of;
+use super::{partition_of, retention};
 use crate::auth::Permission;
 use crate::group::{CommitOffsets, CommittedBy, Committer, FetchOffsets, offsets_partition};
 use crate::log::{Fetch, FetchParams, Format, Selection};
@@ -77,6 +77,7 @@ impl Operation for v1::RedriveDeadLettersRequest {
             sent,
             skipped,
             producer,
+            leased: None,
         };
         let is_complete = match Box::pin(redrive.run(&committed)).await {
             Ok(is_complete) => is_complete,
@@ -114,6 +115,8 @@ struct Redrive<'a> {
     skipped: Vec<String>,
     /// The id and epoch of the last write.
     producer: (i64, i16),
+    /// The first letter that this call protects from retention.
+    leased: Option<(PartitionId, Offset)>,
 }
 
 impl Redrive<'_> {
@@ -255,7 +258,8 @@ impl Redrive<'_> {
         letter: v1::ConsumedRecord,
         InFlight { method, offset, partitions, filter }: InFlight,
     ) -> Result<(), ApiError> {
-        let written = match self.route(&letter) {
+        let exists = self.protect(id, offset).await?;
+        let written = match self.route(&letter).filter(|_| exists) {
             Some(topic) => {
                 self.transfer((id, letter), (topic, partitions), method).await.map(|()| 1)
             }
@@ -282,6 +286,17 @@ impl Redrive<'_> {
         self.commit(id, progress).await?;
         self.sent += count;
         Ok(())
+    }
+
+    /// Holds a letter, from which the queue will read the job. Returns whether it still exists.
+    async fn protect(&mut self, id: PartitionId, offset: Offset) -> Result<bool, ApiError> {
+        if self.leased.is_some_and(|(partition, from)| partition == id && from <= offset) {
+            return Ok(true);
+        }
+        retention::lease(self.call.broker, id, offset).await;
+        let exists = self.read_one(id, offset).await?.is_some();
+        self.leased = exists.then_some((id, offset));
+        Ok(exists)
     }
 
     fn stores_writes(&self) -> bool {

@@ -18,9 +18,6 @@ use tokio::time::{MissedTickBehavior, interval};
 /// A starting node deletes no old records until it has received a report.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A redrive causes an early report, because its letters may be about to expire.
-const MIN_REPORT_INTERVAL: Duration = Duration::from_millis(200);
-
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sends reports until the node stops.
@@ -29,15 +26,7 @@ pub(crate) async fn run(broker: &Broker) {
     let mut ticks = interval(REPORT_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        let redriven = async {
-            tokio::time::sleep(MIN_REPORT_INTERVAL).await;
-            broker.shares.router.coordinator.until_letters_needed().await;
-        };
-        tokio::select! {
-            biased;
-            _ = ticks.tick() => {}
-            () = redriven => {}
-        }
+        ticks.tick().await;
         // First, so that a report never claims to be newer than its content.
         let positions = positions(&metadata.image(), replicas);
         let needed = broker.shares.router.coordinator.needed().await;
@@ -62,6 +51,13 @@ fn positions(image: &Image, replicas: &Replicas) -> BTreeMap<u32, (LeaderEpoch, 
     };
     let topic = image.topic_by_name(SHARES_TOPIC).into_iter();
     topic.flat_map(|topic| image.partitions_of(topic.id)).filter_map(position).collect()
+}
+
+/// Holds dead letters on all nodes until their queue reports them.
+pub(super) async fn lease(broker: &Broker, id: PartitionId, from: Offset) {
+    broker.replicas.lease(id, from);
+    let held = wire::HeldPartition { partition: share::partition(id), from, ..Default::default() };
+    send(broker, wire::HoldRequest { lease: Some(held), ..Default::default() }).await;
 }
 
 /// Sends a report to all other nodes. One that misses it gets the next.
@@ -97,7 +93,7 @@ fn request(needs: &Needs) -> wire::HoldRequest {
         leader_epoch: report.position.map(|(epoch, _)| epoch.0),
         high_watermark: report.position.map_or(0, |(_, offset)| offset),
     };
-    wire::HoldRequest { coordinators: needs.iter().map(convert).collect(), full: None }
+    wire::HoldRequest { coordinators: needs.iter().map(convert).collect(), ..Default::default() }
 }
 
 impl Operation for wire::HoldRequest {
@@ -105,6 +101,9 @@ impl Operation for wire::HoldRequest {
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         self.full.iter().for_each(|report| call.broker.shares.full.receive(report));
+        if let Some(held) = self.lease.clone() {
+            call.broker.replicas.lease(share::read_partition(held.partition)?, held.from);
+        }
         call.broker.replicas.hold(decode(self)?);
         Ok(wire::HoldResponse {})
     }

@@ -57,11 +57,6 @@ impl ShareCoordinator {
         };
     }
 
-    /// Completes when a redrive needs dead letters that retention may not protect yet.
-    pub async fn until_letters_needed(&self) {
-        self.board.needs_letters.notified().await;
-    }
-
     /// Returns what each partition that this node leads needs, by its index. Omits the partitions
     /// that fail.
     pub async fn needed(&self) -> Vec<(u32, Needed)> {

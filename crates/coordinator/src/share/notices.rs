@@ -26,7 +26,6 @@ pub type Notices = BTreeMap<GroupId, Notice>;
 #[derive(Default)]
 pub(super) struct Board {
     pub(super) notices: watch::Sender<Notices>,
-    pub(super) needs_letters: tokio::sync::Notify,
     push_problems: Mutex<BTreeMap<GroupId, String>>,
 }
 

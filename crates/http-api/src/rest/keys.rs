@@ -187,6 +187,12 @@ async fn put<T>(
                        `If-None-Match: *` without `recreate`";
         return Err(ApiError::invalid(message).into());
     }
+    let (topic, key) = (read.topic.clone(), read.key.clone());
+    let put = PutKey { topic, topic_id: Default::default(), key, records, expected: None, id };
+    if inexact.is_some() {
+        // RFC 9110 evaluates preconditions only for an authorized request.
+        context.authorize(&ottla_broker::Policy::permission(&put))?;
+    }
     let written = loop {
         if let Some(conditions) = &inexact {
             let (page, _) = api.broker.call(context, read.clone(), deadline).await?;
@@ -198,10 +204,8 @@ async fn put<T>(
             expected = Some((page.version, page.topic_id));
         }
         let (expected, topic_id) = expected.clone().unzip();
-        let (topic, topic_id, key) =
-            (read.topic.clone(), topic_id.unwrap_or_default(), read.key.clone());
-        let put =
-            PutKey { topic, topic_id, key, records: records.clone(), expected, id: id.clone() };
+        let topic_id = topic_id.unwrap_or_default();
+        let put = PutKey { topic_id, expected, ..put.clone() };
         match api.broker.call(context, put, deadline).await {
             // The new version may satisfy the conditions too.
             Err(error)
@@ -210,7 +214,7 @@ async fn put<T>(
             result => break result?,
         }
     };
-    let version = written.base_offset + records.len() as u64 - 1;
+    let version = written.base_offset + put.records.len() as u64 - 1;
     let body = json!({ "partition": written.partition, "offset": version });
     Ok(([(ETAG, entity_tag(version, &written.topic_id))], respond(connection, &body))
         .into_response())

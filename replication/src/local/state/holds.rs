@@ -12,6 +12,9 @@ use std::collections::BTreeMap;
 /// Without an end, one that is lost for good would fill the disks.
 const UNHEARD_MS: Millis = 3_600_000;
 
+/// Several report intervals.
+const LEASE_MS: Millis = 30_000;
+
 const EVERYTHING: Held = Held::new(0, u64::MAX);
 
 /// What coordinators need, each by the index of its partition of `__share_group_state`.
@@ -37,14 +40,22 @@ impl HoldReport {
     }
 }
 
-/// What each has said last.
 #[derive(Debug, Default)]
-pub(crate) struct Holds(Needs);
+pub(crate) struct Holds {
+    /// The latest report of each coordinator.
+    reports: Needs,
+    /// The expiry of temporary holds, by partition and first offset.
+    leases: BTreeMap<(PartitionId, Offset), Millis>,
+}
 
 impl Holds {
+    pub(crate) fn lease(&mut self, id: PartitionId, from: Offset, now: Millis) {
+        self.leases.retain(|_, expiry| *expiry > now);
+        self.leases.insert((id, from), now + LEASE_MS);
+    }
     pub(crate) fn hear(&mut self, needs: Needs) {
         for (index, report) in needs {
-            let known = self.0.entry(index).or_default();
+            let known = self.reports.entry(index).or_default();
             // A delayed report would release the records of queues that were created since.
             if report.position.is_none() || report.position >= known.position {
                 *known = report;
@@ -54,11 +65,14 @@ impl Holds {
 
     /// What retention leaves of a partition: all that any of so many coordinators may need.
     pub(crate) fn of(&self, id: PartitionId, coordinators: u32, uptime: Millis) -> Option<Held> {
-        let needed = |index| match self.0.get(&index) {
+        let needed = |index| match self.reports.get(&index) {
             Some(report) => report.of(id),
             None => (uptime < UNHEARD_MS).then_some(EVERYTHING),
         };
-        (0..coordinators).filter_map(needed).reduce(|one, other| one.and(&other))
+        let leased =
+            self.leases.range((id, 0)..=(id, Offset::MAX)).find(|(_, expiry)| **expiry > uptime);
+        let leased = leased.map(|((_, from), _)| Held::new(*from, u64::MAX));
+        (0..coordinators).filter_map(needed).chain(leased).reduce(|one, other| one.and(&other))
     }
 }
 
@@ -69,6 +83,16 @@ mod tests {
 
     fn report(position: Option<(LeaderEpoch, Offset)>, held: &[(PartitionId, Held)]) -> HoldReport {
         HoldReport { position, partitions: held.iter().cloned().collect() }
+    }
+
+    #[test]
+    fn each_lease_expires_by_itself() {
+        let id = PartitionId { topic: TopicId::from_wire(&[7; 16]).expect("an id"), index: 0 };
+        let mut holds = Holds::default();
+        holds.lease(id, 5, 0);
+        holds.lease(id, 9, 1);
+        let from = [1, LEASE_MS, LEASE_MS + 1].map(|now| holds.of(id, 0, now).map(|it| it.from));
+        assert_eq!(from, [Some(5), Some(9), None]);
     }
 
     #[test]

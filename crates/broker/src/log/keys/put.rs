@@ -19,6 +19,7 @@ pub const ID_REUSED: &str = "id_reused";
 /// Error metadata of a conflict: an earlier attempt may have been written, and then deleted.
 pub const HISTORY_INCOMPLETE: &str = "history_incomplete";
 
+#[derive(Clone)]
 pub struct PutKey {
     pub topic: String,
     /// Empty for any.

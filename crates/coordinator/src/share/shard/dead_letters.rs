@@ -36,11 +36,6 @@ impl ShareShard {
         let queue = queue.ok_or_else(|| {
             ApiError::new(R::Overloaded, "the queue does not know the job's partition yet")
         })?;
-        let is_held =
-            |it: &LetterRef| it.partition == letter.partition && it.offset <= letter.offset;
-        if request.job.is_some() && !queue.needed_letters().any(is_held) {
-            self.board.needs_letters.notify_one();
-        }
         queue.retain_redrive_sequences(|it| image.retains(it.topic));
         match request.job.and_then(|it| read_job(&it, (id, NO_TOPIC), keep_ms, now)) {
             Some(job) => queue.redrive(job, letter, request.sequence, now),
