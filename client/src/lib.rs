@@ -96,6 +96,7 @@ mod producer;
 mod queue;
 mod raw_fetch;
 mod reassign;
+mod registry;
 mod restart;
 mod settings;
 mod shares;

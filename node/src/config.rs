@@ -32,7 +32,7 @@ use listener_options::{ListenerTables, split_variable};
 use options::{check_bounds, default, of_file, typed};
 use ottla_metadata::records::{ClientQuotas, node_option};
 use ottla_proto::NodeId;
-use ottla_schemas::{Decoder, Registry};
+use ottla_schemas::{Decoder, RegistryClient};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -453,7 +453,7 @@ impl NodeConfig {
     pub(crate) fn schema_decoder(&self) -> Result<Option<Decoder>, ConfigError> {
         let Some(url) = &self.schema_registry_url else { return Ok(None) };
         let (credentials, ca) = (&self.schema_registry_credentials, &self.tls_ca);
-        match Registry::new(url, credentials.as_deref(), ca.as_deref()) {
+        match RegistryClient::new(url, credentials.as_deref(), ca.as_deref()) {
             Ok(registry) => Ok(Some(Decoder::new(registry))),
             Err(error) => {
                 Err(ConfigError::invalid("schema_registry_credentials", error.to_string()))

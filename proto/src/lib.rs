@@ -34,8 +34,8 @@ pub use racks::nearby_follower;
 #[cfg(feature = "grpc")]
 pub use topics::uncovered_partition;
 pub use topics::{
-    AUDIT_TOPIC, CHECK_PREFIX, COORDINATOR_TOPICS, GROUPS_TOPIC, SHARES_TOPIC, TRANSACTIONS_TOPIC,
-    check_started_at, coordinator_partition, is_internal_topic,
+    AUDIT_TOPIC, CHECK_PREFIX, COORDINATOR_TOPICS, GROUPS_TOPIC, SCHEMAS_TOPIC, SHARES_TOPIC,
+    TRANSACTIONS_TOPIC, check_started_at, coordinator_partition, is_internal_topic,
 };
 
 /// The public protocol, for clients.

@@ -17,6 +17,9 @@ pub const AUDIT_TOPIC: &str = "__ottla_audit";
 /// The topic that stores share groups, as the others are stored.
 pub const SHARES_TOPIC: &str = "__share_group_state";
 
+/// The schema registry's topic. It is not internal, so that backups, mirrors and the bucket copy it.
+pub const SCHEMAS_TOPIC: &str = "_ottla_schemas";
+
 /// The topics that store the coordinators' state.
 pub const COORDINATOR_TOPICS: [&str; 3] = [GROUPS_TOPIC, TRANSACTIONS_TOPIC, SHARES_TOPIC];
 

@@ -1,6 +1,6 @@
 //! Conditional appends and reads by key through faults, in random combinations with compaction,
 //! tiering, reassignments, damaged files, a queue with redrives, changes of options, and an index
-//! that is enabled late.
+//! that is enabled late. The schema registry, which also appends conditionally, runs beside them.
 
 mod projection;
 
@@ -171,8 +171,11 @@ async fn run_clients(
         while !is_over() {
             sleep(POLL_INTERVAL).await;
         }
-        Ok(())
-    };
+    }
+    .boxed_local()
+    .shared();
+    let schemas = super::schemas::SchemaLedger::default();
+    let register = schemas.run(1..=plan.nodes, operate.clone()).boxed_local();
     let change_options = async {
         if let Some(delay) = plan.index_delay {
             sleep(delay).await;
@@ -184,12 +187,12 @@ async fn run_clients(
         }
         anyhow::Ok(())
     };
-    tokio::try_join!(operate, change_options)?;
+    let (.., versions) = tokio::try_join!(operate.map(Ok), change_options, register)?;
     if plan.storage == Storage::Tiered {
         let evicted = tiering::until_evicted(&client, TOPIC, PARTITIONS).boxed_local();
         timeout(HEALED_WITHIN, evicted).await.context("no records are evicted")?;
     }
-    workload.finish(&client, HEALED_WITHIN).await?.check()
+    Ok(format!("{}, {versions} schemas", workload.finish(&client, HEALED_WITHIN).await?.check()?))
 }
 
 async fn create_topic(client: &Client, plan: Plan) -> anyhow::Result<()> {

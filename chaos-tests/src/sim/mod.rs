@@ -79,6 +79,7 @@ mod queues;
 mod reader;
 mod scenarios;
 mod scene;
+mod schemas;
 mod send_buffer;
 mod shared;
 mod storage;

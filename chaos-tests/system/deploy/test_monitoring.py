@@ -63,7 +63,8 @@ def start_load(cli, source):
     """Uses each feature that has metrics. It repeats, because one event has a rate of 0."""
     tiered = ["--config=remote.storage.enable=true", "--config=local.retention.ms=1"]
     cli("topic", "create", "history", "--partitions=1", "--config=segment.ms=1s", *tiered)
-    cli("topic", "create", "orders", "--partitions=3")
+    counts = ["--config=schema.value.validation=id", "--config=schema.validation.action=count"]
+    cli("topic", "create", "orders", "--partitions=3", *counts)
     cli("produce", "orders", stdin="order\n" * 20)
     cli("consume", "orders", "--group=billing", "--from=start", "--max=10")
     cli("topic", "describe", "missing", status=1)

@@ -10,6 +10,7 @@ pub(crate) const PURE: &[&str] = &[
     "crates/filter/src",
     "crates/kafka/src",
     "crates/mirror/src/core",
+    "crates/schemas/src/registry",
     "crates/tier/src/core",
     "metadata/src/records",
     "metadata/src/image",
@@ -123,6 +124,7 @@ pub(crate) const DEPENDENCIES: Table = &[
             "mirror",
             "proto",
             "replication",
+            "schemas",
             "tier",
             "tls",
             "trace",
@@ -132,7 +134,7 @@ pub(crate) const DEPENDENCIES: Table = &[
     // for data types and formats.
     ("crates/grpc-api", &["broker", "grpc", "host", "kafka", "proto"]),
     ("crates/kafka-api", &["access", "broker", "commitlog", "host", "kafka", "proto"]),
-    ("crates/http-api", &["broker", "host", "proto", "tls"]),
+    ("crates/http-api", &["broker", "host", "proto", "schemas", "tls"]),
     ("crates/console", &["access", "broker", "grpc-api", "proto", "schemas"]),
     (
         "node",

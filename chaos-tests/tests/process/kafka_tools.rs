@@ -201,7 +201,7 @@ async fn every_described_option_can_be_set_and_deleted() -> anyhow::Result<()> {
     let node = &mut nodes[0];
     let defaults = topic_options(node).await?;
     let find = |name: &str| defaults.iter().find(|one| one.name == name).expect("described");
-    assert_eq!(defaults.len(), 42, "Kafka's options, and five of Ottla's own");
+    assert_eq!(defaults.len(), 47, "Kafka's options, and ten of Ottla's own");
     assert_eq!(find("min.insync.replicas").value.as_deref(), Some("1"));
     let documentation = find("preallocate").documentation.as_deref();
     assert!(documentation.is_some_and(|text| text.starts_with("Has no effect")));

@@ -67,6 +67,7 @@ mod reassignment;
 mod restarts;
 mod rights;
 mod scenarios;
+mod schemas;
 mod settings;
 mod shares;
 mod slow_links;

@@ -17,7 +17,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use ottla_client::{Admin, Client, StartPosition, v1};
-use ottla_proto::TopicId;
+use ottla_proto::{SCHEMAS_TOPIC, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
@@ -54,7 +54,7 @@ pub async fn create(
         UNIX_EPOCH + Duration::from_millis(ottla_host::wall_clock_ms().unsigned_abs()),
     )
     .to_string();
-    let (topics, _) = cut::topics(&admin, &args.selection).await?;
+    let (topics, _) = cut::topics(client, &args.selection).await?;
     // Rejects a wrong pattern before anything is copied.
     let (groups, queues) = (admin.list_groups().await?, queues::names(&admin).await?);
     let groups = groups.iter().map(|group| &*group.group);
@@ -72,6 +72,12 @@ pub async fn create(
         anyhow::bail!("a topic of queue {} was re-created during the backup", queue.name);
     }
     let is_copied = |name: &str| cut.topics.iter().any(|topic| topic.name == name);
+    if !is_copied(SCHEMAS_TOPIC)
+        && admin.call_registry("GET", "/subjects?limit=1", "").await.is_ok_and(|it| it.body != "[]")
+    {
+        warnings
+            .push(format!("schemas are not in the backup: that requires Read on {SCHEMAS_TOPIC}"));
+    }
     queues.retain_mut(|queue| {
         queue.select(|name| is_copied(name).then(|| name.to_owned()), |it| warnings.push(it))
     });

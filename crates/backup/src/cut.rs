@@ -7,9 +7,9 @@ use crate::selection::Selection;
 use anyhow::Context as _;
 use bytes::Bytes;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
-use ottla_client::{Admin, Client, ClientError, StartPosition, v1};
-use ottla_proto::is_internal_topic;
+use ottla_client::{Client, ClientError, StartPosition, v1};
 use ottla_proto::v1::ErrorReason as R;
+use ottla_proto::{SCHEMAS_TOPIC, is_internal_topic};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -79,10 +79,16 @@ impl Cut {
             anyhow::Ok(described.with_context(|| format!("group {group}"))?.offsets)
         }))
         .await?;
-        let (topics, omits_topics) = topics(&admin, selection).await?;
+        let (topics, omits_topics) = topics(client, selection).await?;
         let ends = partitions(&topics)
             .map(|(topic, index)| client.offset_of(&topic.name, index, StartPosition::End));
-        let high_watermarks = concurrently(ends).await?;
+        let mut high_watermarks = concurrently(ends).await?;
+        // Last, so that the cut has the schema of every record.
+        if let Some(index) = partitions(&topics).position(|(topic, _)| topic.name == SCHEMAS_TOPIC)
+        {
+            high_watermarks[index] =
+                Box::pin(client.offset_of(SCHEMAS_TOPIC, 0, StartPosition::End)).await?;
+        }
         let ids = topics.iter().map(|topic| &topic.topic_id).collect();
         let groups = names
             .iter()
@@ -96,13 +102,18 @@ impl Cut {
 
 /// The selected topics, and whether there are others.
 pub(crate) async fn topics(
-    admin: &Admin,
+    client: &Client,
     selection: &Selection,
 ) -> anyhow::Result<(Vec<v1::TopicMetadata>, bool)> {
+    let admin = client.admin();
     let listed = admin.list_topics().await?;
     let names =
         Vec::from_iter(listed.iter().map(|it| &*it.name).filter(|name| !is_internal_topic(name)));
-    let selected = selection.topics(names.iter().copied())?;
+    let mut selected = selection.topics(names.iter().copied())?;
+    if names.contains(&SCHEMAS_TOPIC) && !selected.contains(&SCHEMAS_TOPIC) {
+        let probe = Box::pin(client.fetch(SCHEMAS_TOPIC, 0, 0, 1, Duration::ZERO)).await;
+        selected.extend((!probe.is_err_and(|it| it.is(R::AccessDenied))).then_some(SCHEMAS_TOPIC));
+    }
     // A backup without the topic could replace the one that is being restored.
     if let Some(topic) =
         listed.iter().find(|it| it.restore.is_some() && selected.contains(&&*it.name))

@@ -33,6 +33,7 @@ mod plan;
 mod progress;
 mod queues;
 mod restore;
+mod schemas;
 mod selection;
 mod source;
 mod target;

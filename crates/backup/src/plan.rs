@@ -8,6 +8,7 @@ use crate::queues::Queue;
 use crate::selection::{PARTIAL_WARNING, Selection, as_given};
 use anyhow::Context as _;
 use ottla_client::v1;
+use ottla_proto::SCHEMAS_TOPIC;
 use ottla_proto::redrive::{self, progress_group};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -80,7 +81,8 @@ impl RestorePlan {
                 .export
                 .map_offsets(|topic, partition, offset| map(topic, partition, offset).unwrap_or(0));
         }
-        let is_partial = topics.len() < manifest.topics.len() || groups.len() < all_groups;
+        let count = |all: &[TopicEntry]| all.iter().filter(|it| it.name != SCHEMAS_TOPIC).count();
+        let is_partial = count(&topics) < count(&manifest.topics) || groups.len() < all_groups;
         let may_split = is_partial && (checked.has_transactions || !groups.is_empty());
         let mut warnings = Vec::from_iter(may_split.then(|| PARTIAL_WARNING.to_owned()));
         warnings.extend(queues.iter().filter(|queue| queue.has_push).map(
@@ -120,7 +122,9 @@ fn chosen(
     progress: &dyn Progress,
 ) -> anyhow::Result<(Vec<TopicEntry>, Vec<Queue>)> {
     let names = args.selection.topics(manifest.topics.iter().map(|topic| &*topic.name))?;
-    let names: Vec<String> = names.into_iter().map(str::to_owned).collect();
+    let mut names: Vec<String> = names.into_iter().map(str::to_owned).collect();
+    names.retain(|name| name != SCHEMAS_TOPIC);
+    names.extend(args.new_name.is_none().then(|| SCHEMAS_TOPIC.to_owned()));
     let groups = manifest.groups.iter().map(|group| &*group.group);
     let (groups, selected) =
         args.selection.groups(groups, manifest.queues.iter().map(|one| &*one.queue))?;
@@ -134,7 +138,11 @@ fn chosen(
     let mut topics = manifest.topics.clone();
     topics.retain(|topic| names.contains(&topic.name));
     for topic in &mut topics {
-        topic.options.extend(args.configs.clone());
+        match &*topic.name {
+            // Nodes upload the registry if they have a bucket.
+            SCHEMAS_TOPIC => _ = topic.options.remove("remote.storage.enable"),
+            _ => topic.options.extend(args.configs.clone()),
+        }
         topic.replication_factor = args.replication_factor.unwrap_or(topic.replication_factor);
     }
     manifest.groups.retain(|group| groups.contains(&group.group));

@@ -51,9 +51,9 @@ async fn write(partitions: &Partitions, records: v1::RecordSet) -> Result<(), Ap
     partitions
         .write(
             &*image.await?,
-            AUDIT_TOPIC,
-            0,
+            (AUDIT_TOPIC, 0),
             v1::produce_request::Payload::Records(records),
+            None,
             deadline,
         )
         .await

@@ -51,6 +51,7 @@ pub struct Broker {
     pub(crate) transactions: Transactions,
     pub(crate) markers: Markers,
     pub(crate) shares: Shares,
+    pub(crate) schemas: crate::schemas::Registry,
     pub(crate) mirrors: Mirrors,
     /// `None` without a bucket.
     pub(crate) tier: Option<Arc<Tier>>,

@@ -30,6 +30,7 @@ mod peers;
 mod policy;
 pub mod quotas;
 mod runtime;
+mod schemas;
 pub mod share;
 pub mod transaction;
 

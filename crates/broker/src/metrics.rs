@@ -47,6 +47,8 @@ pub struct RequestMetrics {
     pub fetched_records: AtomicU64,
     /// Failed requests; at most one entry for each kind and reason.
     pub failed: Mutex<BTreeMap<(RequestKind, &'static str), u64>>,
+    /// Records that violate a schema, for each topic that validates.
+    pub schema_violations: Mutex<BTreeMap<String, u64>>,
     pub produce_streams: Arc<AtomicI64>,
     pub consume_streams: Arc<AtomicI64>,
 }

@@ -32,6 +32,7 @@ peers! {
     list_offsets(v1::ListOffsetsRequest) -> v1::ListOffsetsResponse;
     fetch_offsets(v1::FetchOffsetsRequest) -> v1::FetchOffsetsResponse;
     import_batches(v1::ImportBatchesRequest) -> v1::ImportBatchesResponse;
+    write(internal::WriteRequest) -> internal::WriteResponse;
     flush_node(internal::FlushNodeRequest) -> internal::FlushNodeResponse;
     mirror(internal::MirrorRequest) -> internal::MirrorResponse;
     list_groups(v1::ListGroupsRequest) -> v1::ListGroupsResponse;

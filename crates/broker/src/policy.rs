@@ -260,7 +260,12 @@ policies! { op =>
     v1::VerifyMirrorRequest: P::cluster(Describe).and(P::topic(Read, &op.topic)), not_audited;
     v1::RollBackMirrorRequest: P::cluster(Alter).and(P::topic(Read, &op.topic)), audited;
 
+    // Schemas. The registry authorizes each subject, and audits only the requests that change it.
+    v1::CallRegistryRequest: P::PerResource, not_audited;
+    v1::ReadRegistryRequest: P::PerResource, not_audited;
+
     // Between nodes
+    internal::WriteRequest: P::Node, not_audited;
     internal::MirrorRequest: P::Node, not_audited;
     internal::FlushNodeRequest: P::Node, not_audited;
     internal::CoordinateRequest: P::Node, not_audited;

@@ -129,6 +129,7 @@ impl BrokerRuntime {
             },
             mirrors,
             tier: options.tier,
+            schemas: Default::default(),
             mirrored_commits: Default::default(),
             stored_positions: Default::default(),
             config_changes: Default::default(),
@@ -150,6 +151,8 @@ impl BrokerRuntime {
         tasks.spawn(async move { share::retention::run(&broker).await });
         let broker = Arc::clone(&self.broker);
         tasks.spawn(async move { share::full::run(&broker).await });
+        let broker = Arc::clone(&self.broker);
+        tasks.spawn(async move { broker.schemas.follow(&broker).await });
         let broker = Arc::clone(&self.broker);
         tasks.spawn(async move { broker.mirrors.run(broker.clone()).await });
         let broker = Arc::clone(&self.broker);

@@ -26,6 +26,8 @@ mod node;
 mod produce;
 mod profile;
 mod queue;
+mod registry;
+mod schema;
 mod topic;
 mod transaction;
 mod unconfirmed;
@@ -58,6 +60,8 @@ enum Command {
     Group(group::Command),
     #[command(subcommand)]
     Queue(queue::Command),
+    #[command(subcommand)]
+    Schema(schema::Command),
     #[command(subcommand)]
     Transaction(transaction::Command),
     #[command(subcommand)]
@@ -98,6 +102,7 @@ fn main() -> ExitCode {
             Command::Get(args) => consume::get::run(args).await,
             Command::Group(args) => group::run(args).await,
             Command::Queue(args) => queue::run(args).await,
+            Command::Schema(args) => schema::run(args).await,
             Command::Transaction(args) => transaction::run(args).await,
             Command::Cluster(args) => cluster::run(args).await,
             Command::User(args) => user::run(args).await,

@@ -8,10 +8,11 @@ use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ottla_access::{Operation, Resource};
-use ottla_broker::auth::{Authorizer, Permission, Session};
+use ottla_broker::auth::{Permission, Session};
+use ottla_broker::{Broker, RequestContext};
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason as R;
-use ottla_schemas::Decoder;
+use ottla_schemas::{Decoder, RegistryClient};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,9 +27,9 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) struct DecodeState {
     pub(super) guard: Arc<Guard>,
-    pub(super) authorizer: Arc<Authorizer>,
+    pub(super) broker: Arc<Broker>,
     /// Locked before a body is read, so that only one request is in memory.
-    pub(super) decoder: Arc<Mutex<Decoder>>,
+    pub(super) decoder: Arc<Mutex<Option<Decoder>>>,
 }
 
 #[derive(Deserialize)]
@@ -71,21 +72,35 @@ async fn decode(state: &DecodeState, request: Request) -> Result<String, ApiErro
     let session = session.ok_or_else(|| internal("the request has no session"))?;
     state.guard.check_caller(&head.headers, session.has_certificate())?;
     let authorization = head.headers.get(header::AUTHORIZATION).map(|it| it.as_bytes());
-    let principal = state.authorizer.identify(session, authorization).await?;
+    let principal = state.broker.authorizer().identify(session, authorization).await?;
 
     let mut decoder = Arc::clone(&state.decoder).lock_owned().await;
     let body = timeout(TIMEOUT, to_bytes(body, MAX_REQUEST_BYTES)).await.map_err(invalid)?;
     let DecodeRequest { topic, items } =
         serde_json::from_slice(&body.map_err(invalid)?).map_err(invalid)?;
     let permission = Permission::On(Operation::Read, Resource::topic(&topic));
-    state.authorizer.authorize(&principal, &permission)?;
+    let context = state.broker.context(principal, "console", Some(session), None);
+    context.authorize(&permission)?;
     if items.len() > MAX_ITEMS {
         return Err(invalid(format!("more than {MAX_ITEMS} items")));
     }
     let deadline = Instant::now() + TIMEOUT;
-    let work = move || decode_items(&mut decoder, &items, deadline);
+    let mut own = built_in(Arc::clone(&state.broker), context, deadline);
+    let work = move || decode_items(decoder.as_mut().unwrap_or(&mut own), &items, deadline);
     let outcomes = tokio::task::spawn_blocking(work).await.map_err(internal)??;
     serde_json::to_string(&outcomes).map_err(internal)
+}
+
+/// Lives for one request, because its cache has what this user may read.
+fn built_in(broker: Arc<Broker>, context: RequestContext, deadline: Instant) -> Decoder {
+    let runtime = tokio::runtime::Handle::current();
+    Decoder::new(RegistryClient::built_in(move |_, path, _| {
+        let request = ottla_proto::v1::ReadRegistryRequest { path: path.to_owned() };
+        match runtime.block_on(broker.call(&context, request, deadline)) {
+            Err(error) if error.reason == R::AccessDenied => Ok((403, error.message)),
+            response => Ok(response.map(|it| (it.status, it.body))?),
+        }
+    }))
 }
 
 fn decode_items(

@@ -41,7 +41,7 @@ pub struct Console {
     pub proxy_hosts: Vec<String>,
     /// Whether the gRPC port admits only clients with a certificate.
     pub requires_certificate: bool,
-    /// Set if there is a schema registry.
+    /// Set if an outside schema registry replaces the built-in one.
     pub decoder: Option<Decoder>,
 }
 
@@ -49,8 +49,7 @@ impl Console {
     /// The server must add the `Arc<Session>` of its connection to each request.
     pub fn router(self) -> Router {
         let Self { broker, peers, routes, .. } = self;
-        let authorizer = Arc::clone(broker.authorizer());
-        let has_logins = authorizer.is_enforced();
+        let has_logins = broker.authorizer().is_enforced();
         let guard = Arc::new(Guard {
             is_read_only: !has_logins && !self.allows_writes,
             requires_certificate: self.requires_certificate,
@@ -64,14 +63,17 @@ impl Console {
             "version": env!("CARGO_PKG_VERSION"),
             "login": has_logins,
             "read_only": guard.is_read_only,
-            "schemas": self.decoder.is_some(),
+            "schemas": true,
         });
         let settings = settings.to_string();
-        let decode = self.decoder.map(|decoder| {
-            let (guard, authorizer) = (Arc::clone(&guard), Arc::clone(&authorizer));
-            let state = DecodeState { guard, authorizer, decoder: Arc::new(decoder.into()) };
-            Router::new().route("/console/decode", post(decode::handle)).with_state(Arc::new(state))
-        });
+        let state = DecodeState {
+            guard: Arc::clone(&guard),
+            broker: Arc::clone(&broker),
+            decoder: Arc::new(self.decoder.into()),
+        };
+        let decode = Router::new()
+            .route("/console/decode", post(decode::handle))
+            .with_state(Arc::new(state));
         let calls = Screened { inner: routes, broker: Arc::clone(&broker) };
         let calls = Timed { inner: calls, metrics: Arc::clone(broker.metrics()) };
         let calls = Identified {
@@ -82,7 +84,7 @@ impl Console {
         Router::new()
             .route_service("/{service}/{method}", calls)
             .route_layer(middleware::from_fn_with_state(guard, admit))
-            .merge(decode.unwrap_or_default())
+            .merge(decode)
             .route("/console/settings", get(move || std::future::ready(settings.clone())))
             .merge(page::router())
     }

@@ -41,6 +41,8 @@ service! {
         replace_disk(v1::ReplaceDiskRequest) -> v1::ReplaceDiskResponse;
         drain_node(v1::DrainNodeRequest) -> v1::DrainNodeResponse;
         list_clients(v1::ListClientsRequest) -> v1::ListClientsResponse;
+        call_registry(v1::CallRegistryRequest) -> v1::CallRegistryResponse;
+        read_registry(v1::ReadRegistryRequest) -> v1::ReadRegistryResponse;
         describe_autopilot(v1::DescribeAutopilotRequest) -> v1::DescribeAutopilotResponse;
         alter_autopilot(v1::AlterAutopilotRequest) -> v1::AlterAutopilotResponse;
         start_moves(v1::StartMovesRequest) -> v1::StartMovesResponse;

@@ -32,3 +32,10 @@ service! {
         flush_node(internal::FlushNodeRequest) -> internal::FlushNodeResponse;
     ]
 }
+
+service! {
+    internal::log_node_service_server::LogNodeService;
+    [
+        write(internal::WriteRequest) -> internal::WriteResponse;
+    ]
+}

@@ -5,6 +5,7 @@ use ottla_broker::{PeerResponse, Peers};
 use ottla_host::{ChannelOptions, Network};
 use ottla_proto::internal::v1 as internal;
 use ottla_proto::internal::v1::bucket_node_service_client::BucketNodeServiceClient;
+use ottla_proto::internal::v1::log_node_service_client::LogNodeServiceClient;
 use ottla_proto::internal::v1::mirror_node_service_client::MirrorNodeServiceClient;
 use ottla_proto::internal::v1::share_coordinator_service_client::ShareCoordinatorServiceClient;
 use ottla_proto::internal::v1::transaction_service_client::TransactionServiceClient;
@@ -87,6 +88,7 @@ calls! {
     LogServiceClient::list_offsets(v1::ListOffsetsRequest) -> v1::ListOffsetsResponse;
     GroupServiceClient::fetch_offsets(v1::FetchOffsetsRequest) -> v1::FetchOffsetsResponse;
     LogServiceClient::import_batches(v1::ImportBatchesRequest) -> v1::ImportBatchesResponse;
+    LogNodeServiceClient::write(internal::WriteRequest) -> internal::WriteResponse;
     BucketNodeServiceClient::flush_node(internal::FlushNodeRequest) -> internal::FlushNodeResponse;
     MirrorNodeServiceClient::mirror(internal::MirrorRequest) -> internal::MirrorResponse;
     GroupServiceClient::list_groups(v1::ListGroupsRequest) -> v1::ListGroupsResponse;

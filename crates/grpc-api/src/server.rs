@@ -54,6 +54,7 @@ pub fn routes(
     let keys = v1::key_service_server::KeyServiceServer::new(api.clone());
     let metadata = v1::metadata_service_server::MetadataServiceServer::new(api.clone());
     let shares = v1::share_group_service_server::ShareGroupServiceServer::new(api.clone());
+    let writes = internal::log_node_service_server::LogNodeServiceServer::new(api.clone());
     let forwarded =
         internal::share_coordinator_service_server::ShareCoordinatorServiceServer::new(api.clone());
     Ok(Routes::new(
@@ -66,6 +67,7 @@ pub fn routes(
     )
     .add_service(metadata.max_encoding_message_size(STANDARD_MESSAGE_BYTES))
     .add_service(shares.max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES))
+    .add_service(writes.max_decoding_message_size(MAX_GRPC_MESSAGE_BYTES))
     .add_service(forwarded.max_decoding_message_size(STANDARD_MESSAGE_BYTES))
     .add_service(internal::transaction_service_server::TransactionServiceServer::new(api.clone()))
     .add_service(internal::mirror_node_service_server::MirrorNodeServiceServer::new(api.clone()))

@@ -1,33 +1,35 @@
 //! Decodes keys and values, and caches their schemas.
 
-use crate::avro::AvroSchema;
-use crate::frame::{SchemaId, split_id};
+use crate::client::{Entry, NotFound, RegistryClient, Unreachable};
+use crate::frame::{Frame, SchemaId};
 use crate::json;
-use crate::protobuf::{self, ProtobufSchema};
-use crate::registry::{Registry, Source, Unreachable};
+use crate::problem::shorten;
+use crate::schema::Schema;
 use crate::stack::isolated;
-use anyhow::{anyhow, bail, ensure};
+use anyhow::ensure;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
 /// A decoded Protobuf message can take fifty times as much memory.
 const MAX_DATA_BYTES: usize = 1024 * 1024;
-/// The cache is cleared when its schemas' texts reach this size.
-const MAX_CACHE_BYTES: usize = 4 * 1024 * 1024;
+
+/// The cache is cleared at this size.
+const MAX_CACHE_BYTES: usize = 64 * 1024 * 1024;
+
 /// What each cache entry counts in addition.
 const ENTRY_BYTES: usize = 1024;
+
 /// How long a failure is returned without a new request.
 const BACKOFF: Duration = Duration::from_secs(10);
 
-enum Schema {
-    Avro(AvroSchema),
-    Protobuf(ProtobufSchema),
-    Json,
-}
+/// Consecutive unknown ids before a backoff. Binary data without a schema must not cost a request
+/// for each record.
+const MAX_MISSES: u32 = 200;
 
 #[derive(Clone)]
 struct Failure {
-    message: String,
+    /// `None` if the data is assumed to have no schema.
+    message: Option<String>,
     at: Instant,
 }
 
@@ -39,51 +41,57 @@ impl Failure {
 
 /// Converts records in Confluent's wire format to JSON.
 pub struct Decoder {
-    registry: Registry,
-    cache: HashMap<SchemaId, Result<Schema, Failure>>,
+    registry: RegistryClient,
+    /// `None` is JSON, which is readable without its schema.
+    cache: HashMap<SchemaId, Result<Option<Schema>, Failure>>,
     cache_bytes: usize,
     /// Applies to all ids, so that they do not time out one after another.
     outage: Option<Failure>,
+    misses: u32,
 }
 
 impl Decoder {
     #[must_use]
-    pub fn new(registry: Registry) -> Self {
-        Self { registry, cache: HashMap::new(), cache_bytes: 0, outage: None }
+    pub fn new(registry: RegistryClient) -> Self {
+        Self { registry, cache: HashMap::new(), cache_bytes: 0, outage: None, misses: 0 }
     }
 
     /// Returns a key or value as one line of JSON, or the reason why it cannot be decoded. Returns
-    /// `None` if neither the data nor its schema header has a schema id. Blocks.
+    /// `None` if it has no schema id, or one that the built-in registry does not know. Blocks.
     pub fn decode(&mut self, data: &[u8], header: Option<&[u8]>) -> Option<Result<String, String>> {
-        let (id, rest, payload) = match header.and_then(split_id) {
-            Some((id, rest)) => (id, rest, Some(data)),
-            None => split_id(data).map(|(id, rest)| (id, rest, None))?,
+        let frame = Frame::parse(data, header).or_else(|| Frame::parse(data, None))?;
+        let json = match self.schema(frame.id) {
+            Ok(schema) => isolated(|| decode(schema, &frame)).map_err(|error| format!("{error:#}")),
+            Err(failure) => Err(failure.message?),
         };
-        let json = self.schema(id).and_then(|schema| isolated(|| schema.decode(rest, payload)));
-        Some(json.map_err(|error| format!("schema {id}: {error:#}")))
+        if json.is_ok() {
+            self.misses = 0;
+        }
+        Some(json.map_err(|error| format!("schema {}: {error}", frame.id)))
     }
 
-    fn schema(&mut self, id: SchemaId) -> anyhow::Result<&Schema> {
+    fn schema(&mut self, id: SchemaId) -> Result<Option<&Schema>, Failure> {
         let is_usable = |it: &Result<_, Failure>| it.as_ref().err().is_none_or(Failure::is_recent);
         if !self.cache.get(&id).is_some_and(is_usable) {
-            if let Some(outage) = self.outage.as_ref().filter(|outage| outage.is_recent()) {
-                bail!("{}", outage.message);
+            if let Some(outage) = self.outage.clone().filter(Failure::is_recent) {
+                return Err(outage);
             }
             self.load(id);
         }
-        self.cache[&id].as_ref().map_err(|failure| anyhow!("{}", failure.message))
+        self.cache[&id].as_ref().map(Option::as_ref).map_err(Failure::clone)
     }
 
     fn load(&mut self, id: SchemaId) {
-        let source = self.registry.fetch(id);
-        let bytes = ENTRY_BYTES + source.as_ref().map_or(0, Source::bytes);
-        let schema = source.and_then(|it| isolated(|| Schema::parse(it))).map_err(|error| {
-            // A parser's message may quote the whole schema.
-            let message = format!("{error:#}").chars().take(ENTRY_BYTES / 2).collect();
+        let schema = self.fetch(id).map_err(|error| {
+            let is_miss = self.registry.is_built_in && error.is::<NotFound>();
+            self.misses = self.misses.saturating_add(is_miss.into());
+            let message = (!is_miss).then(|| shorten(format!("{error:#}"), ENTRY_BYTES / 2));
             let failure = Failure { message, at: Instant::now() };
-            self.outage = error.is::<Unreachable>().then(|| failure.clone());
+            let backs_off = error.is::<Unreachable>() || is_miss && self.misses >= MAX_MISSES;
+            self.outage = backs_off.then(|| failure.clone());
             failure
         });
+        let bytes = ENTRY_BYTES + schema.iter().flatten().map(Schema::memory).sum::<usize>();
         self.cache_bytes += bytes;
         if self.cache_bytes > MAX_CACHE_BYTES {
             self.cache.clear();
@@ -91,29 +99,30 @@ impl Decoder {
         }
         self.cache.insert(id, schema);
     }
+
+    fn fetch(&self, id: SchemaId) -> anyhow::Result<Option<Schema>> {
+        let entry: Entry = self.registry.get(&match id {
+            SchemaId::Number(id) => format!("/schemas/ids/{id}"),
+            SchemaId::Guid(id) => format!("/schemas/guids/{id}"),
+        })?;
+        if entry.format.as_deref() == Some("JSON") {
+            return Ok(None);
+        }
+        let source = self.registry.resolve(entry)?;
+        isolated(|| Schema::parse(&source).map(Some))
+    }
 }
 
-impl Schema {
-    fn parse(Source { kind, text, references }: Source) -> anyhow::Result<Self> {
-        match kind.as_str() {
-            "AVRO" => AvroSchema::parse(&text, &references).map(Self::Avro),
-            "PROTOBUF" => ProtobufSchema::parse(text, references).map(Self::Protobuf),
-            "JSON" => Ok(Self::Json),
-            _ => bail!("the schema type {kind:?} is not supported"),
-        }
-    }
-
-    /// `rest` follows the id. It includes the payload, unless the id was in a header.
-    fn decode(&self, mut rest: &[u8], payload: Option<&[u8]>) -> anyhow::Result<String> {
-        let bytes = payload.unwrap_or(rest).len();
-        ensure!(bytes <= MAX_DATA_BYTES, "{bytes} bytes exceed the limit of {MAX_DATA_BYTES}");
-        match self {
-            Self::Avro(schema) => schema.decode(payload.unwrap_or(rest)),
-            Self::Json => json::single_line(payload.unwrap_or(rest)),
-            Self::Protobuf(schema) => {
-                let message = schema.message(&mut rest)?;
-                protobuf::decode(message, payload.unwrap_or(rest))
-            }
-        }
+fn decode(schema: Option<&Schema>, frame: &Frame<'_>) -> anyhow::Result<String> {
+    let data = frame.payload.unwrap_or(frame.rest);
+    ensure!(
+        data.len() <= MAX_DATA_BYTES,
+        "{} bytes exceed the limit of {MAX_DATA_BYTES}",
+        data.len()
+    );
+    match schema {
+        Some(Schema::Avro(schema)) => schema.decode(data),
+        Some(Schema::Protobuf(schema)) => schema.decode(frame.rest, frame.payload),
+        Some(Schema::Json(_)) | None => json::single_line(data),
     }
 }

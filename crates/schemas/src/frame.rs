@@ -23,8 +23,23 @@ impl fmt::Display for SchemaId {
     }
 }
 
+pub(crate) struct Frame<'a> {
+    pub(crate) id: SchemaId,
+    /// What follows the id.
+    pub(crate) rest: &'a [u8],
+    /// Set if the id is in a header. Otherwise `rest` includes it.
+    pub(crate) payload: Option<&'a [u8]>,
+}
+
+impl<'a> Frame<'a> {
+    pub(crate) fn parse(data: &'a [u8], header: Option<&'a [u8]>) -> Option<Self> {
+        let (id, rest) = split_id(header.unwrap_or(data))?;
+        Some(Self { id, rest, payload: header.map(|_| data) })
+    }
+}
+
 /// Splits the id from the start of a header or of the data.
-pub(crate) fn split_id(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
+fn split_id(bytes: &[u8]) -> Option<(SchemaId, &[u8])> {
     match bytes.split_first()? {
         (0, rest) => {
             let (id, rest) = rest.split_first_chunk()?;

@@ -1,14 +1,24 @@
-//! Shows Avro, Protobuf and JSON Schema records as JSON, with the schemas of a Confluent-compatible
-//! registry. Records and schemas are untrusted, so their size and depth are limited.
+//! Avro, Protobuf and JSON Schema: the [`registry`]'s rules, the validation of records, and their
+//! conversion from and to JSON. Records and schemas are untrusted, so their size and depth are limited.
 
 mod avro;
+mod client;
+mod copy;
 mod decoder;
+mod encoder;
 mod frame;
 mod json;
+mod json_schema;
+mod problem;
 mod protobuf;
-mod registry;
+pub mod registry;
+mod schema;
 mod stack;
+mod validator;
 
+pub use client::{RegistryClient, check_url, subject_path};
+pub use copy::CopyPlan;
 pub use decoder::Decoder;
+pub use encoder::Encoder;
 pub use frame::{KEY_HEADER, VALUE_HEADER};
-pub use registry::{Registry, check_url};
+pub use validator::{Rejection, Rule, Validator};

@@ -1,219 +1,148 @@
-//! Protobuf records as JSON.
+//! Protobuf schemas, which arrive as text or as file descriptors in base64.
 
 mod built_in;
+mod compatibility;
+mod compiler;
+mod decompiler;
+mod indexes;
+mod lexer;
+mod linker;
+mod normalization;
+mod parser;
+mod printer;
+mod records;
+mod syntax;
+mod types;
+mod validation;
 
-use crate::json;
-use anyhow::{Context as _, ensure};
+use crate::problem::{Incompatibility, Violation};
+use anyhow::{Context as _, anyhow, bail};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use built_in::BUILT_IN;
-use prost::Message as _;
-use prost::encoding::decode_varint;
-use prost_reflect::prost_types::{Any, FileDescriptorProto};
-use prost_reflect::{
-    DynamicMessage, FileDescriptor, MessageDescriptor, ReflectMessage as _, SerializeOptions, Value,
-};
-use protox::Compiler;
-use protox::file::{File, FileResolver, GoogleFileResolver};
-use std::collections::HashMap;
+use compiler::Target;
+use indexes::MessageIndexes;
+use linker::FileSet;
+use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::{DescriptorPool, MessageDescriptor};
+use std::sync::OnceLock;
+use types::Types;
 
-/// The name under which the record's own schema is compiled.
-const ROOT: &str = "ottla-root-schema.proto";
-
-/// Replaces an `Any` whose type the schema does not have: its path, text and full name.
-const UNKNOWN_ANY: [&str; 3] = [
-    "ottla-unknown.proto",
-    "syntax = 'proto3'; package ottla; message UnknownType { string type_url = 1; bytes value = 2; }",
-    "ottla.UnknownType",
-];
-
-pub(crate) struct ProtobufSchema(FileDescriptor);
+pub(crate) struct ProtobufSchema {
+    canonical: String,
+    files: FileSet,
+    types: Types,
+    indexes: MessageIndexes,
+    descriptor: Box<FileDescriptorProto>,
+    /// Only JSON needs the pool, which rejects some schemas that Confluent stores.
+    pool: OnceLock<anyhow::Result<DescriptorPool>>,
+    reference_bytes: usize,
+}
 
 impl ProtobufSchema {
-    pub(crate) fn parse(root: String, references: Vec<(String, String)>) -> anyhow::Result<Self> {
-        let own = [(ROOT.to_owned(), root), (UNKNOWN_ANY[0].to_owned(), UNKNOWN_ANY[1].to_owned())];
-        let mut compiler =
-            Compiler::with_file_resolver(Sources(references.into_iter().chain(own).collect()));
-        let pool = compiler
-            .include_source_info(true)
-            .open_files([ROOT, UNKNOWN_ANY[0]])?
-            .descriptor_pool();
-        let mut file = pool.get_file_by_name(ROOT).context("the schema was not compiled")?;
-        // Confluent resolves a file that only re-exports another.
-        while file.messages().len() == 0
-            && let [only] = &file.public_dependencies().collect::<Vec<_>>()[..]
+    /// `references` are the paths and schemas of the imports, including indirect ones.
+    pub(crate) fn parse(text: &str, references: &[(String, String)]) -> anyhow::Result<Self> {
+        let mut file = linker::read(text)?;
+        let mut files = linker::link(file.clone(), references)?;
+        // A descriptor's custom options can be read only after their definitions are compiled.
+        if let Some(bytes) = linker::descriptor_bytes(text)
+            && let Some(file_type) = compiler::extended_file_type(&files)?
         {
-            file = only.clone();
+            file = decompiler::decompile(&bytes, file_type)?;
+            files = linker::link(file.clone(), references)?;
         }
-        Ok(Self(file))
+        let types = Types::new(&files);
+        Ok(Self {
+            canonical: printer::print(&file),
+            descriptor: Box::new(compiler::compile(&files.root, Target::Client)?),
+            indexes: MessageIndexes::new(&types),
+            pool: OnceLock::new(),
+            reference_bytes: references.iter().map(|(path, text)| path.len() + text.len()).sum(),
+            files,
+            types,
+        })
     }
 
-    /// Reads the indexes that select one of the file's messages, which may be nested.
-    pub(crate) fn message(&self, bytes: &mut &[u8]) -> anyhow::Result<MessageDescriptor> {
-        let mut read = || {
-            let zigzag = decode_varint(bytes)?;
-            ensure!(zigzag % 2 == 0, "a message index is negative");
-            Ok(usize::try_from(zigzag / 2)?)
-        };
-        // An empty list stands for the first message.
-        let count = read()?;
-        let mut message = self.0.messages().nth(if count == 0 { 0 } else { read()? });
-        for _ in 1..count {
-            let index = read()?;
-            message = message.and_then(|parent| {
-                let declared = parent.child_messages().filter(is_declared).nth(index);
-                // Python's serializer counts map entries even if the registry has normalized them away.
-                declared.or_else(|| parent.child_messages().nth(index).filter(is_declared))
-            });
+    /// Applies the additional rules for new schemas.
+    pub(crate) fn check(&self, normalize: bool) -> anyhow::Result<()> {
+        if let Some(name) = &self.files.root.undefined_type {
+            bail!("the type {name} is not defined; declare it, or add a reference to its file");
         }
-        message.context("the schema has no message with the record's index")
-    }
-}
-
-/// Indexes do not count the entry types that the compiler generates for `map<…>`. Those have no place in
-/// the text. A schema that was registered as a descriptor has no text, and declares them all.
-fn is_declared(message: &MessageDescriptor) -> bool {
-    let source = &message.parent_file_descriptor_proto().source_code_info;
-    !message.is_map_entry()
-        || source.as_ref().is_none_or(|it| it.location.iter().any(|at| at.path == message.path()))
-}
-
-/// Wraps each `Any` of an unknown type, which would otherwise fail the whole record.
-fn wrap_unknown_types(value: &mut Value, depth: usize) -> anyhow::Result<()> {
-    ensure!(depth <= 2 * json::MAX_DEPTH, "the nesting depth exceeds {}", json::MAX_DEPTH);
-    let visit = |child: &mut Value| wrap_unknown_types(child, depth + 1);
-    match value {
-        Value::List(items) => items.iter_mut().try_for_each(visit),
-        Value::Map(entries) => entries.values_mut().try_for_each(visit),
-        Value::Message(message) if message.descriptor().full_name() == "google.protobuf.Any" => {
-            let mut any: Any = message.transcode_to()?;
-            let known = any
-                .type_url
-                .rsplit_once('/')
-                .and_then(|(_, name)| message.descriptor().parent_pool().get_message_by_name(name));
-            match known {
-                Some(known) => {
-                    let mut inner = Value::Message(DynamicMessage::decode(
-                        known,
-                        &*std::mem::take(&mut any.value),
-                    )?);
-                    message.clear();
-                    visit(&mut inner)?;
-                    any.value =
-                        inner.as_message().map(DynamicMessage::encode_to_vec).unwrap_or_default();
-                }
-                None => {
-                    any = Any {
-                        value: any.encode_to_vec(),
-                        type_url: format!("type.googleapis.com/{}", UNKNOWN_ANY[2]),
-                    }
-                }
-            }
-            Ok(message.transcode_from(&any)?)
+        if normalize {
+            parser::parse(&self.normalized()).context("the schema cannot be normalized")?;
         }
-        Value::Message(message) => message.fields_mut().try_for_each(|(_, field)| visit(field)),
-        _ => Ok(()),
-    }
-}
-
-pub(crate) fn decode(message: MessageDescriptor, payload: &[u8]) -> anyhow::Result<String> {
-    let mut value = Value::Message(DynamicMessage::decode(message, payload)?);
-    wrap_unknown_types(&mut value, 0)?;
-    let message = value.as_message().context("not a message")?;
-    let options = SerializeOptions::new().use_proto_field_name(true).skip_default_fields(false);
-    json::to_string(|out| message.serialize_with_options(out, &options))
-}
-
-/// Resolves imports from memory only.
-struct Sources(HashMap<String, String>);
-
-impl FileResolver for Sources {
-    fn open_file(&self, name: &str) -> Result<File, protox::Error> {
-        let Some(text) = self.0.get(name) else {
-            return match BUILT_IN.iter().find(|(path, _)| *path == name) {
-                Some((_, text)) => File::from_source(name, &format!("syntax = 'proto3'; {text}")),
-                None => GoogleFileResolver::new().open_file(name),
-            };
-        };
-        // Some registries return a descriptor in base64, as Python's serializer sent it.
-        let Ok(bytes) = STANDARD.decode(text) else { return File::from_source(name, text) };
-        let file = FileDescriptorProto::decode(&*bytes).map_err(protox::Error::new)?;
-        let name = Some(name.to_owned());
-        Ok(File::from_file_descriptor_proto(FileDescriptorProto { name, ..file }))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use prost::encoding::encode_varint;
-
-    fn decode_framed(source: &str, mut bytes: &[u8]) -> anyhow::Result<String> {
-        let schema = ProtobufSchema::parse(format!("syntax = 'proto3'; {source}"), Vec::new())?;
-        decode(schema.message(&mut bytes)?, bytes)
+        Ok(())
     }
 
-    #[test]
-    fn indexes_select_the_message() {
-        let source = "message A { int32 a = 1; } message B { message C { string my_c = 1; } }";
-        assert_eq!(decode_framed(source, b"\0").expect("A"), r#"{"a":0}"#);
-        assert_eq!(decode_framed(source, b"\x04\x02\0\n\x01x").expect("C"), r#"{"my_c":"x"}"#);
-        for wrong in [&b""[..], b"\x02\x04", b"\x01", b"\0\x08"] {
-            assert!(decode_framed(source, wrong).is_err(), "{wrong:?}");
+    /// Returns text without comments, in which message indexes keep their meaning.
+    pub(crate) fn canonical(&self) -> String {
+        self.canonical.clone()
+    }
+
+    /// Returns the same text for a descriptor and its source. The text has no explicit map
+    /// entries, so the indexes of the nested messages that followed them change.
+    pub(crate) fn normalized(&self) -> String {
+        printer::print(&normalization::normalize(self.files.root.file.clone(), &self.types))
+    }
+
+    /// Returns the file descriptor in base64.
+    pub(crate) fn serialized(&self) -> String {
+        STANDARD.encode(compiler::serialize((*self.descriptor).clone(), &self.files, &self.types))
+    }
+
+    pub(crate) fn incompatibilities(&self, writer: &Self) -> Vec<Incompatibility> {
+        compatibility::incompatibilities(&self.types, &writer.types)
+    }
+
+    /// Without `payload`, the payload follows the message indexes.
+    pub(crate) fn validate(
+        &self,
+        mut indexes: &[u8],
+        payload: Option<&[u8]>,
+    ) -> Result<(), Violation> {
+        let (message, mut others) = self
+            .indexes
+            .read(&self.types, &mut indexes)
+            .map_err(|it| *validation::violation(it))?;
+        let validate = |it| validation::validate(&self.types, it, payload.unwrap_or(indexes));
+        match validate(message) {
+            Err(violation) if others.all(|it| validate(it).is_err()) => Err(*violation),
+            _ => Ok(()),
         }
     }
 
-    #[test]
-    fn indexes_count_only_the_messages_in_the_text() {
-        let nested = "message Paid { string id = 1; } message Refunded { string refund = 1; }";
-        let decode =
-            |map| decode_framed(&format!("message A {{ {map} {nested} }}"), b"\x04\0\x02\n\x01x");
-        assert_eq!(decode("map<string, string> labels = 1;").unwrap(), r#"{"refund":"x"}"#);
-        let explicit = "repeated LabelsEntry labels = 1;
-            message LabelsEntry { option map_entry = true; string key = 1; string value = 2; }";
-        assert_eq!(decode(explicit).unwrap(), r#"{"id":"x"}"#);
-        let source = format!("message A {{ map<string, string> labels = 1; {nested} }}");
-        let beyond_the_text = decode_framed(&source, b"\x04\0\x04\n\x01x");
-        assert_eq!(beyond_the_text.unwrap(), r#"{"refund":"x"}"#);
+    /// Returns one line of JSON. Without `payload`, the payload follows the message indexes.
+    pub(crate) fn decode(
+        &self,
+        mut indexes: &[u8],
+        payload: Option<&[u8]>,
+    ) -> anyhow::Result<String> {
+        let (message, mut others) =
+            self.indexes.read(&self.types, &mut indexes).map_err(anyhow::Error::msg)?;
+        let decode = |it| records::decode(self.message(it)?, payload.unwrap_or(indexes));
+        decode(message).or_else(|error| others.find_map(|it| decode(it).ok()).ok_or(error))
     }
 
-    #[test]
-    fn a_public_import_stands_for_its_file() {
-        let decoded = decode_framed("import public 'google/type/decimal.proto';", b"\0\n\x017");
-        assert_eq!(decoded.unwrap(), r#"{"value":"7"}"#);
+    /// Returns the message indexes and the payload. `message` may omit the package, and defaults
+    /// to the first message.
+    pub(crate) fn encode(&self, json: &str, message: Option<&str>) -> anyhow::Result<Vec<u8>> {
+        let (message, indexes) = self.indexes.write(&self.types, message)?;
+        let payload = records::encode(self.message(message)?, json)?;
+        // `prost-reflect` does not check required fields.
+        validation::validate(&self.types, message, &payload)
+            .map_err(|it| anyhow!("{}: {}", it.path, it.reason))?;
+        Ok([indexes, payload].concat())
     }
 
-    #[test]
-    fn an_unknown_any_keeps_its_bytes() {
-        let source = "import 'google/protobuf/any.proto'; message A { google.protobuf.Any a = 1; }";
-        let decoded = decode_framed(source, b"\0\n\x08\n\x03x/B\x12\x01y").unwrap();
-        assert!(
-            decoded.ends_with(r#"UnknownType","type_url":"x/B","value":"eQ=="}}"#),
-            "{decoded}"
-        );
+    /// Estimates the heap bytes, including the pool that may be built later.
+    pub(crate) fn memory(&self) -> usize {
+        let text_bytes = self.canonical.len() + self.reference_bytes + self.files.name_bytes;
+        16 * 1024 + 2560 * self.files.elements + 10 * text_bytes
     }
 
-    #[test]
-    fn imports_are_built_in_or_missing() {
-        for (path, _) in BUILT_IN {
-            decode_framed(&format!("import '{path}'; message A {{}}"), b"\0").expect(path);
-        }
-        assert!(decode_framed("import 'Cargo.toml'; message A {}", b"\0").is_err());
-    }
-
-    #[test]
-    fn nested_any_values_are_limited() {
-        let field = |tag: u8, bytes: &[u8]| {
-            let mut field = vec![tag];
-            encode_varint(bytes.len() as u64, &mut field);
-            [&field, bytes].concat()
-        };
-        let wrap = |inner: Vec<u8>, _| {
-            field(10, &[field(10, b"type.googleapis.com/A"), field(18, &inner)].concat())
-        };
-        let bytes = [vec![0], (0..2000).fold(Vec::new(), wrap)].concat();
-        let source = "import 'google/protobuf/any.proto'; message A { google.protobuf.Any a = 1; }";
-        let error = decode_framed(source, &bytes).expect_err("too deep");
-        assert!(error.to_string().contains("depth"), "{error}");
+    fn message(&self, index: usize) -> anyhow::Result<MessageDescriptor> {
+        let compile = || records::add_unknown_type(compiler::pool(&self.files, Target::Records)?);
+        let pool = self.pool.get_or_init(compile).as_ref().map_err(|it| anyhow!("{it:#}"))?;
+        let name = self.types.messages[index].full_name();
+        pool.get_message_by_name(name).with_context(|| format!("{name} was not compiled"))
     }
 }

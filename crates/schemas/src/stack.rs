@@ -12,6 +12,6 @@ pub(crate) fn isolated<T: Send>(
 ) -> anyhow::Result<T> {
     scope(|scope| {
         let thread = Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, work)?;
-        thread.join().map_err(|_| anyhow!("the decoder failed"))?
+        thread.join().map_err(|_| anyhow!("the schema could not be processed"))?
     })
 }

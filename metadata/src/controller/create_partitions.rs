@@ -40,7 +40,7 @@ pub(super) fn create(draft: &mut Draft, request: &CreatePartitions) -> Result<Re
 
 fn check(topic: &Topic, asked: u32) -> Result<(), ApiError> {
     let (name, has) = (&topic.name, topic.partitions);
-    if is_internal_topic(name) {
+    if is_internal_topic(name) || name == ottla_proto::SCHEMAS_TOPIC {
         let message = format!(
             "`{name}` is an internal topic: its partition count determines where records are \
              stored"

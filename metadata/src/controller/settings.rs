@@ -96,6 +96,7 @@ fn altered(before: &Settings, request: &AlterConfig) -> Result<Settings, ConfigE
         }
     }
     let topics = before.topics.altered(&set, &unset)?;
+    topics.check_schema_defaults()?;
     if topics.key_index.is_enabled() {
         let expected = "false: enable the index on each topic that needs it".to_owned();
         return Err(ConfigError::BadValue {

@@ -16,7 +16,7 @@ use crate::records::{
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{
     AUDIT_TOPIC, ApiError, COORDINATOR_TOPICS, LeaderEpoch, MetadataOffset, NodeId, PartitionEpoch,
-    PartitionId, TopicId, is_internal_topic,
+    PartitionId, SCHEMAS_TOPIC, TopicId, is_internal_topic,
 };
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -83,6 +83,16 @@ pub(super) fn alter_config(
         return Err(ApiError::new(ErrorReason::InvalidConfig, message).with("option", fixed));
     }
     let config = topic.config.altered(&request.set, &request.unset).map_err(invalid_config)?;
+    // Mirrors and restores set these options again.
+    if name == SCHEMAS_TOPIC
+        && let Some((fixed, _)) = FIXED
+            .iter()
+            .find(|(option, value)| config.set_options().get(*option).is_none_or(|it| it != value))
+    {
+        let message =
+            format!("`{fixed}` of `{name}` cannot be changed: the schema registry depends on it");
+        return Err(ApiError::new(ErrorReason::InvalidConfig, message).with("option", fixed));
+    }
     let key_index = topic.config.key_index.after(config.key_index, topic.partitions);
     let config = config.with_key_index(key_index);
     check_key_index(name, &topic.config, &config)?;
@@ -177,13 +187,14 @@ pub fn plan_topic(image: &Image, request: &CreateTopic) -> Result<PlannedTopic, 
     }
     let places = u32::try_from(request.assignments.len()).unwrap_or(u32::MAX);
     let partitions = match request.partitions {
+        _ if request.name == SCHEMAS_TOPIC => 1,
         0 if is_of_coordinators => COORDINATORS,
         0 => partition_count(places)?,
         asked => partition_count(asked)?,
     };
     let none = TopicConfig::default().with_defaults(&image.topic_defaults());
     let mut configs = request.configs.clone();
-    if is_of_coordinators {
+    if is_of_coordinators || request.name == SCHEMAS_TOPIC {
         // Otherwise their state could expire, or be lost when all nodes lose power.
         configs.extend(FIXED.map(|(option, value)| (option.to_owned(), value.to_owned())));
     }

@@ -3,7 +3,7 @@
 
 use crate::image::{Image, Topic};
 use crate::records::FeatureLevel;
-use ottla_proto::{AUDIT_TOPIC, COORDINATOR_TOPICS, is_internal_topic};
+use ottla_proto::{AUDIT_TOPIC, COORDINATOR_TOPICS, SCHEMAS_TOPIC, is_internal_topic};
 
 /// Default number of replicas, if there are as many nodes.
 pub const DEFAULT_REPLICATION_FACTOR: u32 = 3;
@@ -20,7 +20,7 @@ pub(crate) fn survives_two_nodes(image: &Image, topic: &Topic) -> bool {
 pub(crate) fn managed_topics(image: &Image) -> impl Iterator<Item = &Topic> {
     COORDINATOR_TOPICS
         .into_iter()
-        .chain([AUDIT_TOPIC])
+        .chain([AUDIT_TOPIC, SCHEMAS_TOPIC])
         .filter_map(|name| image.topic_by_name(name).map(AsRef::as_ref))
         .filter(|topic: &&Topic| topic.config.options().min_insync_replicas.is_none())
 }
@@ -32,7 +32,12 @@ pub(crate) fn internal_factor(image: &Image) -> Option<usize> {
     if image.feature_level < FeatureLevel::SAFE_RECOVERY || nodes < default {
         return None;
     }
-    let others = || image.topics.values().filter(|topic| !is_internal_topic(&topic.name));
+    let others = || {
+        image
+            .topics
+            .values()
+            .filter(|topic| !is_internal_topic(&topic.name) && topic.name != SCHEMAS_TOPIC)
+    };
     if nodes >= REPLICAS as usize && others().any(|topic| survives_two_nodes(image, topic)) {
         return Some(REPLICAS as usize);
     }

@@ -108,6 +108,9 @@ impl FeatureLevel {
     /// key indexes.
     pub const KEYS_WITH_QUEUES: Self = Self(7);
 
+    /// From this level on, the schema registry accepts changes, and topics can validate records.
+    pub const SCHEMAS: Self = Self(7);
+
     /// The newest level that this release supports.
     #[expect(clippy::cast_possible_truncation, reason = "a handful")]
     pub const NEWEST: Self = Self(NEWEST_VERSIONS.len() as u16);

@@ -50,9 +50,10 @@ pub use config::{
     IgnoredOption, KEY_INDEX, KEY_OPTIONS, KEY_PARTITIONER, KeyIndex, LogFilter,
     MAX_MAX_MESSAGE_BYTES, MAX_NODE_MEMORY_BYTES, MAX_NODE_MS, MAX_PARTITIONS_PER_TOPIC,
     MAX_SEGMENT_BYTES, MIN_MAX_MESSAGE_BYTES, MIN_SEGMENT_BYTES, NodeDefault, NodeOption,
-    NodeOptions, NodeValue, OPTION_NAMES, OptionEntry, OptionInfo, Quota, Ratio, TimestampType,
-    TopicConfig, TopicOptions, TopicSource, UNLIMITED, enables_tiering, ignored_option,
-    is_discardable, is_kafka_option, node_option, node_options, topic_option, topic_options,
+    NodeOptions, NodeValue, OPTION_NAMES, OptionEntry, OptionInfo, Quota, Ratio, SchemaValidation,
+    TimestampType, TopicConfig, TopicOptions, TopicSource, UNLIMITED, ViolationAction,
+    enables_tiering, ignored_option, is_discardable, is_kafka_option, is_schema_option,
+    node_option, node_options, topic_option, topic_options,
 };
 pub use deleted::{
     DeletedPartition, DeletedTopic, DeletedTopicChanged, DeletionState, MarkersChanged,
@@ -162,6 +163,9 @@ const AUTOPILOT_VERSION: u8 = 15;
 
 /// Adds the topic option `key.partitioner`.
 const PARTITIONER_VERSION: u8 = 15;
+
+/// Adds the topic options `schema.*`.
+const SCHEMAS_VERSION: u8 = 15;
 
 /// One record of the metadata log.
 ///
@@ -314,6 +318,7 @@ impl MetadataRecord {
                 ..
             }) => AUTOPILOT_VERSION,
             _ if options.is_some_and(|it| it.key_partitioner.is_some()) => PARTITIONER_VERSION,
+            _ if options.is_some_and(|it| it.has_schema_options()) => SCHEMAS_VERSION,
             Self::DeletedTopicChanged(_) => SAFE_RECOVERY_VERSION,
             Self::TopicCreated(record) if record.renamed.is_some() => SAFE_RECOVERY_VERSION,
             _ if options.is_some_and(|it| {

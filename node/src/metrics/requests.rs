@@ -27,6 +27,12 @@ pub(super) fn encode(to: &mut Encoder<'_>, metrics: &RequestMetrics) -> fmt::Res
     let failed = metrics.failed.lock().clone().into_iter();
     let failed = failed.map(|((kind, reason), n)| ([("kind", kind.name()), ("reason", reason)], n));
     to.counters(("request_errors", help, None), failed)?;
+    let violations = metrics.schema_violations.lock().clone();
+    let violations = violations.iter().map(|(topic, count)| ([("topic", topic.as_str())], *count));
+    to.counters(
+        ("schema_violations", "Records that violated their topic's schema", None),
+        violations,
+    )?;
     let open = [
         ([("kind", RequestKind::Produce.name())], metrics.produce_streams.load(Relaxed)),
         ([("kind", RequestKind::Fetch.name())], metrics.consume_streams.load(Relaxed)),

@@ -4327,6 +4327,41 @@ pub struct ClientRejection {
     #[prost(int64, tag = "5")]
     pub last_at_ms: i64,
 }
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CallRegistryRequest {
+    /// `GET`, `POST`, `PUT` or `DELETE`.
+    #[prost(string, tag = "1")]
+    pub method: ::prost::alloc::string::String,
+    /// With its query, such as `/subjects?deleted=true`.
+    #[prost(string, tag = "2")]
+    pub path: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub body: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CallRegistryResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The HTTP status. A denial or an outage is a gRPC error instead.
+    #[prost(uint32, tag = "2")]
+    pub status: u32,
+    #[prost(string, tag = "3")]
+    pub body: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadRegistryRequest {
+    #[prost(string, tag = "1")]
+    pub path: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReadRegistryResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(uint32, tag = "2")]
+    pub status: u32,
+    #[prost(string, tag = "3")]
+    pub body: ::prost::alloc::string::String,
+}
 /// The source of a value, in increasing order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -4678,6 +4713,28 @@ pub mod cluster_service_client {
             let path = "/ottla.v1.ClusterService/ListClients";
             crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
+        /// Sends a request of Confluent's REST API to the schema registry.
+        pub async fn call_registry(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CallRegistryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CallRegistryResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.ClusterService/CallRegistry";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        /// The same for `GET`, which a read-only console may call.
+        pub async fn read_registry(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ReadRegistryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadRegistryResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.ClusterService/ReadRegistry";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
         /// Returns the autopilot's settings, and the moves that are running, planned or blocked.
         pub async fn describe_autopilot(
             &mut self,
@@ -4835,6 +4892,22 @@ pub mod cluster_service_server {
             request: tonic::Request<super::ListClientsRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListClientsResponse>,
+            tonic::Status,
+        >;
+        /// Sends a request of Confluent's REST API to the schema registry.
+        async fn call_registry(
+            &self,
+            request: tonic::Request<super::CallRegistryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CallRegistryResponse>,
+            tonic::Status,
+        >;
+        /// The same for `GET`, which a read-only console may call.
+        async fn read_registry(
+            &self,
+            request: tonic::Request<super::ReadRegistryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ReadRegistryResponse>,
             tonic::Status,
         >;
         /// Returns the autopilot's settings, and the moves that are running, planned or blocked.
@@ -5029,6 +5102,20 @@ pub mod cluster_service_server {
                         max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
                     crate::unary::serve(config, req, &self.inner, |it, req| it.list_clients(req))
+                }
+                "/ottla.v1.ClusterService/CallRegistry" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.call_registry(req))
+                }
+                "/ottla.v1.ClusterService/ReadRegistry" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.read_registry(req))
                 }
                 "/ottla.v1.ClusterService/DescribeAutopilot" => {
                     let config = crate::unary::ServerConfig {
@@ -7611,516 +7698,6 @@ pub mod topic_service_server {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct VerifyBucketRequest {
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
-    /// 0, or the previous response's `resume_offset`.
-    #[prost(uint64, tag = "3")]
-    pub offset: u64,
-    /// Downloads and checks every record batch. Otherwise only manifests and indexes are read.
-    #[prost(bool, tag = "4")]
-    pub deep: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct VerifyBucketResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// The objects that were checked, and their size.
-    #[prost(uint64, tag = "2")]
-    pub objects: u64,
-    #[prost(uint64, tag = "3")]
-    pub bytes: u64,
-    /// One for each missing or corrupt object.
-    #[prost(string, repeated, tag = "4")]
-    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Absent: the partition is complete.
-    #[prost(uint64, optional, tag = "5")]
-    pub resume_offset: ::core::option::Option<u64>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RestoreClusterRequest {
-    /// Only reports what would be restored.
-    #[prost(bool, tag = "1")]
-    pub validate_only: bool,
-    /// Proceeds even if the bucket's cluster was running a moment ago.
-    #[prost(bool, tag = "2")]
-    pub force: bool,
-    /// Restores the last state before this time, in milliseconds since the Unix epoch.
-    #[prost(int64, optional, tag = "3")]
-    pub as_of_ms: ::core::option::Option<i64>,
-    /// Finishes although partitions are pending. They stay read-only until they are downloaded.
-    #[prost(bool, tag = "4")]
-    pub skip_pending: bool,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RestoreClusterResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// The ID of the lost cluster.
-    #[prost(string, tag = "2")]
-    pub source_cluster_id: ::prost::alloc::string::String,
-    /// When it last stored its metadata, in milliseconds since the Unix epoch.
-    #[prost(int64, tag = "3")]
-    pub catalog_time_ms: i64,
-    #[prost(uint32, tag = "4")]
-    pub topics: u32,
-    #[prost(uint64, tag = "5")]
-    pub record_bytes: u64,
-    #[prost(uint32, tag = "6")]
-    pub users: u32,
-    #[prost(uint32, tag = "7")]
-    pub acls: u32,
-    #[prost(uint32, tag = "8")]
-    pub groups: u32,
-    #[prost(uint32, tag = "9")]
-    pub queues: u32,
-    /// What the bucket does not have, or this cluster did not accept.
-    #[prost(string, repeated, tag = "10")]
-    pub not_restored: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Partitions of compacted topics that are still being downloaded.
-    #[prost(uint32, tag = "11")]
-    pub pending_partitions: u32,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RestoreBucketTopicRequest {
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    /// Empty: the same name.
-    #[prost(string, tag = "2")]
-    pub new_name: ::prost::alloc::string::String,
-    /// In later calls, the previous response's `catalog_time_ms`.
-    #[prost(int64, optional, tag = "3")]
-    pub as_of_ms: ::core::option::Option<i64>,
-    #[prost(bool, tag = "4")]
-    pub validate_only: bool,
-    /// 0, or the previous response's `resume_partition`.
-    #[prost(uint32, tag = "5")]
-    pub partition: u32,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RestoreBucketTopicResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(int64, tag = "2")]
-    pub catalog_time_ms: i64,
-    /// The size of the whole topic in the bucket.
-    #[prost(uint64, tag = "3")]
-    pub record_bytes: u64,
-    /// What this call has skipped.
-    #[prost(string, repeated, tag = "4")]
-    pub not_restored: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(uint32, optional, tag = "5")]
-    pub resume_partition: ::core::option::Option<u32>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct FlushBucketRequest {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct FlushBucketResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// What was not uploaded within the call's deadline, a sentence each.
-    #[prost(string, repeated, tag = "2")]
-    pub incomplete: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DescribeRecoveryPointRequest {}
-/// Topics and groups that the caller may not describe are omitted.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct DescribeRecoveryPointResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// The times of the newest usable catalog and of the oldest one.
-    #[prost(int64, tag = "2")]
-    pub catalog_time_ms: i64,
-    #[prost(int64, tag = "3")]
-    pub earliest_time_ms: i64,
-    #[prost(message, repeated, tag = "4")]
-    pub partitions: ::prost::alloc::vec::Vec<RestorablePartition>,
-    #[prost(uint32, tag = "5")]
-    pub queues: u32,
-    /// When a position was last stored.
-    #[prost(int64, optional, tag = "6")]
-    pub positions_time_ms: ::core::option::Option<i64>,
-    /// What damage would keep from being restored.
-    #[prost(string, repeated, tag = "7")]
-    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RestorablePartition {
-    #[prost(string, tag = "1")]
-    pub topic: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "2")]
-    pub partition: u32,
-    #[prost(uint64, tag = "3")]
-    pub end_offset: u64,
-    /// By consumer group.
-    #[prost(map = "string, uint64", tag = "4")]
-    pub group_offsets: ::std::collections::HashMap<::prost::alloc::string::String, u64>,
-}
-/// Generated client implementations.
-pub mod bucket_service_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// The object store behind tiered topics. Any node serves these calls, with its own credentials and
-    /// keys. `LogService.DescribeLogs` reports sizes and upload lag.
-    #[derive(Debug, Clone)]
-    pub struct BucketServiceClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl BucketServiceClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> BucketServiceClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> BucketServiceClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            BucketServiceClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Checks some of a partition's objects.
-        pub async fn verify_bucket(
-            &mut self,
-            request: impl tonic::IntoRequest<super::VerifyBucketRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::VerifyBucketResponse>,
-            tonic::Status,
-        > {
-            let path = "/ottla.v1.BucketService/VerifyBucket";
-            crate::unary::call(&mut self.inner, path, request.into_request()).await
-        }
-        /// Restores a lost cluster from its bucket into this one, which must have no other topics. Repeat
-        /// the call until `pending_partitions` is 0.
-        pub async fn restore_cluster(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RestoreClusterRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RestoreClusterResponse>,
-            tonic::Status,
-        > {
-            let path = "/ottla.v1.BucketService/RestoreCluster";
-            crate::unary::call(&mut self.inner, path, request.into_request()).await
-        }
-        /// Copies one topic from the bucket into a new topic, with the same offsets. The bucket may be this
-        /// cluster's or another's. Repeat the call until `resume_partition` is absent.
-        pub async fn restore_bucket_topic(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RestoreBucketTopicRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RestoreBucketTopicResponse>,
-            tonic::Status,
-        > {
-            let path = "/ottla.v1.BucketService/RestoreBucketTopic";
-            crate::unary::call(&mut self.inner, path, request.into_request()).await
-        }
-        /// Uploads all committed records of tiered topics, the positions of groups and queues, and a catalog.
-        pub async fn flush_bucket(
-            &mut self,
-            request: impl tonic::IntoRequest<super::FlushBucketRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::FlushBucketResponse>,
-            tonic::Status,
-        > {
-            let path = "/ottla.v1.BucketService/FlushBucket";
-            crate::unary::call(&mut self.inner, path, request.into_request()).await
-        }
-        /// Returns what a restore would return now, unless objects are damaged.
-        pub async fn describe_recovery_point(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DescribeRecoveryPointRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeRecoveryPointResponse>,
-            tonic::Status,
-        > {
-            let path = "/ottla.v1.BucketService/DescribeRecoveryPoint";
-            crate::unary::call(&mut self.inner, path, request.into_request()).await
-        }
-    }
-}
-/// Generated server implementations.
-pub mod bucket_service_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with BucketServiceServer.
-    #[async_trait]
-    pub trait BucketService: std::marker::Send + std::marker::Sync + 'static {
-        /// Checks some of a partition's objects.
-        async fn verify_bucket(
-            &self,
-            request: tonic::Request<super::VerifyBucketRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::VerifyBucketResponse>,
-            tonic::Status,
-        >;
-        /// Restores a lost cluster from its bucket into this one, which must have no other topics. Repeat
-        /// the call until `pending_partitions` is 0.
-        async fn restore_cluster(
-            &self,
-            request: tonic::Request<super::RestoreClusterRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RestoreClusterResponse>,
-            tonic::Status,
-        >;
-        /// Copies one topic from the bucket into a new topic, with the same offsets. The bucket may be this
-        /// cluster's or another's. Repeat the call until `resume_partition` is absent.
-        async fn restore_bucket_topic(
-            &self,
-            request: tonic::Request<super::RestoreBucketTopicRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RestoreBucketTopicResponse>,
-            tonic::Status,
-        >;
-        /// Uploads all committed records of tiered topics, the positions of groups and queues, and a catalog.
-        async fn flush_bucket(
-            &self,
-            request: tonic::Request<super::FlushBucketRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::FlushBucketResponse>,
-            tonic::Status,
-        >;
-        /// Returns what a restore would return now, unless objects are damaged.
-        async fn describe_recovery_point(
-            &self,
-            request: tonic::Request<super::DescribeRecoveryPointRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DescribeRecoveryPointResponse>,
-            tonic::Status,
-        >;
-    }
-    /// The object store behind tiered topics. Any node serves these calls, with its own credentials and
-    /// keys. `LogService.DescribeLogs` reports sizes and upload lag.
-    #[derive(Debug)]
-    pub struct BucketServiceServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> BucketServiceServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for BucketServiceServer<T>
-    where
-        T: BucketService,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/ottla.v1.BucketService/VerifyBucket" => {
-                    let config = crate::unary::ServerConfig {
-                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
-                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
-                    };
-                    crate::unary::serve(config, req, &self.inner, |it, req| it.verify_bucket(req))
-                }
-                "/ottla.v1.BucketService/RestoreCluster" => {
-                    let config = crate::unary::ServerConfig {
-                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
-                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
-                    };
-                    crate::unary::serve(config, req, &self.inner, |it, req| it.restore_cluster(req))
-                }
-                "/ottla.v1.BucketService/RestoreBucketTopic" => {
-                    let config = crate::unary::ServerConfig {
-                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
-                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
-                    };
-                    crate::unary::serve(config, req, &self.inner, |it, req| it.restore_bucket_topic(req))
-                }
-                "/ottla.v1.BucketService/FlushBucket" => {
-                    let config = crate::unary::ServerConfig {
-                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
-                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
-                    };
-                    crate::unary::serve(config, req, &self.inner, |it, req| it.flush_bucket(req))
-                }
-                "/ottla.v1.BucketService/DescribeRecoveryPoint" => {
-                    let config = crate::unary::ServerConfig {
-                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
-                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
-                    };
-                    crate::unary::serve(config, req, &self.inner, |it, req| it.describe_recovery_point(req))
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for BucketServiceServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "ottla.v1.BucketService";
-    impl<T> tonic::server::NamedService for BucketServiceServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ProduceRequest {
     #[prost(string, tag = "1")]
@@ -9314,6 +8891,516 @@ pub mod log_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "ottla.v1.LogService";
     impl<T> tonic::server::NamedService for LogServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VerifyBucketRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    /// 0, or the previous response's `resume_offset`.
+    #[prost(uint64, tag = "3")]
+    pub offset: u64,
+    /// Downloads and checks every record batch. Otherwise only manifests and indexes are read.
+    #[prost(bool, tag = "4")]
+    pub deep: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VerifyBucketResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The objects that were checked, and their size.
+    #[prost(uint64, tag = "2")]
+    pub objects: u64,
+    #[prost(uint64, tag = "3")]
+    pub bytes: u64,
+    /// One for each missing or corrupt object.
+    #[prost(string, repeated, tag = "4")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Absent: the partition is complete.
+    #[prost(uint64, optional, tag = "5")]
+    pub resume_offset: ::core::option::Option<u64>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreClusterRequest {
+    /// Only reports what would be restored.
+    #[prost(bool, tag = "1")]
+    pub validate_only: bool,
+    /// Proceeds even if the bucket's cluster was running a moment ago.
+    #[prost(bool, tag = "2")]
+    pub force: bool,
+    /// Restores the last state before this time, in milliseconds since the Unix epoch.
+    #[prost(int64, optional, tag = "3")]
+    pub as_of_ms: ::core::option::Option<i64>,
+    /// Finishes although partitions are pending. They stay read-only until they are downloaded.
+    #[prost(bool, tag = "4")]
+    pub skip_pending: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreClusterResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The ID of the lost cluster.
+    #[prost(string, tag = "2")]
+    pub source_cluster_id: ::prost::alloc::string::String,
+    /// When it last stored its metadata, in milliseconds since the Unix epoch.
+    #[prost(int64, tag = "3")]
+    pub catalog_time_ms: i64,
+    #[prost(uint32, tag = "4")]
+    pub topics: u32,
+    #[prost(uint64, tag = "5")]
+    pub record_bytes: u64,
+    #[prost(uint32, tag = "6")]
+    pub users: u32,
+    #[prost(uint32, tag = "7")]
+    pub acls: u32,
+    #[prost(uint32, tag = "8")]
+    pub groups: u32,
+    #[prost(uint32, tag = "9")]
+    pub queues: u32,
+    /// What the bucket does not have, or this cluster did not accept.
+    #[prost(string, repeated, tag = "10")]
+    pub not_restored: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Partitions of compacted topics that are still being downloaded.
+    #[prost(uint32, tag = "11")]
+    pub pending_partitions: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreBucketTopicRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    /// Empty: the same name.
+    #[prost(string, tag = "2")]
+    pub new_name: ::prost::alloc::string::String,
+    /// In later calls, the previous response's `catalog_time_ms`.
+    #[prost(int64, optional, tag = "3")]
+    pub as_of_ms: ::core::option::Option<i64>,
+    #[prost(bool, tag = "4")]
+    pub validate_only: bool,
+    /// 0, or the previous response's `resume_partition`.
+    #[prost(uint32, tag = "5")]
+    pub partition: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreBucketTopicResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(int64, tag = "2")]
+    pub catalog_time_ms: i64,
+    /// The size of the whole topic in the bucket.
+    #[prost(uint64, tag = "3")]
+    pub record_bytes: u64,
+    /// What this call has skipped.
+    #[prost(string, repeated, tag = "4")]
+    pub not_restored: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(uint32, optional, tag = "5")]
+    pub resume_partition: ::core::option::Option<u32>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FlushBucketRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FlushBucketResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// What was not uploaded within the call's deadline, a sentence each.
+    #[prost(string, repeated, tag = "2")]
+    pub incomplete: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeRecoveryPointRequest {}
+/// Topics and groups that the caller may not describe are omitted.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeRecoveryPointResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The times of the newest usable catalog and of the oldest one.
+    #[prost(int64, tag = "2")]
+    pub catalog_time_ms: i64,
+    #[prost(int64, tag = "3")]
+    pub earliest_time_ms: i64,
+    #[prost(message, repeated, tag = "4")]
+    pub partitions: ::prost::alloc::vec::Vec<RestorablePartition>,
+    #[prost(uint32, tag = "5")]
+    pub queues: u32,
+    /// When a position was last stored.
+    #[prost(int64, optional, tag = "6")]
+    pub positions_time_ms: ::core::option::Option<i64>,
+    /// What damage would keep from being restored.
+    #[prost(string, repeated, tag = "7")]
+    pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestorablePartition {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "2")]
+    pub partition: u32,
+    #[prost(uint64, tag = "3")]
+    pub end_offset: u64,
+    /// By consumer group.
+    #[prost(map = "string, uint64", tag = "4")]
+    pub group_offsets: ::std::collections::HashMap<::prost::alloc::string::String, u64>,
+}
+/// Generated client implementations.
+pub mod bucket_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// The object store behind tiered topics. Any node serves these calls, with its own credentials and
+    /// keys. `LogService.DescribeLogs` reports sizes and upload lag.
+    #[derive(Debug, Clone)]
+    pub struct BucketServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl BucketServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> BucketServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> BucketServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            BucketServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Checks some of a partition's objects.
+        pub async fn verify_bucket(
+            &mut self,
+            request: impl tonic::IntoRequest<super::VerifyBucketRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::VerifyBucketResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.BucketService/VerifyBucket";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        /// Restores a lost cluster from its bucket into this one, which must have no other topics. Repeat
+        /// the call until `pending_partitions` is 0.
+        pub async fn restore_cluster(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestoreClusterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreClusterResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.BucketService/RestoreCluster";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        /// Copies one topic from the bucket into a new topic, with the same offsets. The bucket may be this
+        /// cluster's or another's. Repeat the call until `resume_partition` is absent.
+        pub async fn restore_bucket_topic(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RestoreBucketTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreBucketTopicResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.BucketService/RestoreBucketTopic";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        /// Uploads all committed records of tiered topics, the positions of groups and queues, and a catalog.
+        pub async fn flush_bucket(
+            &mut self,
+            request: impl tonic::IntoRequest<super::FlushBucketRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FlushBucketResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.BucketService/FlushBucket";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        /// Returns what a restore would return now, unless objects are damaged.
+        pub async fn describe_recovery_point(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeRecoveryPointRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeRecoveryPointResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.BucketService/DescribeRecoveryPoint";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod bucket_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with BucketServiceServer.
+    #[async_trait]
+    pub trait BucketService: std::marker::Send + std::marker::Sync + 'static {
+        /// Checks some of a partition's objects.
+        async fn verify_bucket(
+            &self,
+            request: tonic::Request<super::VerifyBucketRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::VerifyBucketResponse>,
+            tonic::Status,
+        >;
+        /// Restores a lost cluster from its bucket into this one, which must have no other topics. Repeat
+        /// the call until `pending_partitions` is 0.
+        async fn restore_cluster(
+            &self,
+            request: tonic::Request<super::RestoreClusterRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreClusterResponse>,
+            tonic::Status,
+        >;
+        /// Copies one topic from the bucket into a new topic, with the same offsets. The bucket may be this
+        /// cluster's or another's. Repeat the call until `resume_partition` is absent.
+        async fn restore_bucket_topic(
+            &self,
+            request: tonic::Request<super::RestoreBucketTopicRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RestoreBucketTopicResponse>,
+            tonic::Status,
+        >;
+        /// Uploads all committed records of tiered topics, the positions of groups and queues, and a catalog.
+        async fn flush_bucket(
+            &self,
+            request: tonic::Request<super::FlushBucketRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::FlushBucketResponse>,
+            tonic::Status,
+        >;
+        /// Returns what a restore would return now, unless objects are damaged.
+        async fn describe_recovery_point(
+            &self,
+            request: tonic::Request<super::DescribeRecoveryPointRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeRecoveryPointResponse>,
+            tonic::Status,
+        >;
+    }
+    /// The object store behind tiered topics. Any node serves these calls, with its own credentials and
+    /// keys. `LogService.DescribeLogs` reports sizes and upload lag.
+    #[derive(Debug)]
+    pub struct BucketServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> BucketServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for BucketServiceServer<T>
+    where
+        T: BucketService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/ottla.v1.BucketService/VerifyBucket" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.verify_bucket(req))
+                }
+                "/ottla.v1.BucketService/RestoreCluster" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.restore_cluster(req))
+                }
+                "/ottla.v1.BucketService/RestoreBucketTopic" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.restore_bucket_topic(req))
+                }
+                "/ottla.v1.BucketService/FlushBucket" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.flush_bucket(req))
+                }
+                "/ottla.v1.BucketService/DescribeRecoveryPoint" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.describe_recovery_point(req))
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for BucketServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "ottla.v1.BucketService";
+    impl<T> tonic::server::NamedService for BucketServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

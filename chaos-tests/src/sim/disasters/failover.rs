@@ -100,6 +100,9 @@ async fn fail_over(old: &Site, new: &Site, disaster: Disaster) -> anyhow::Result
         old.control.run(move |cluster| cluster.revert(node, &image?)).await?;
     }
     old.each(Cluster::start).await;
+    // Without `node mark-restored`, a cluster cannot notice older disks, and reuses schema ids.
+    let reverted = Site { schemas: Default::default(), ..old.clone() };
+    let old = if disaster == Disaster::OlderImage { &reverted } else { old };
     // Somebody has forgotten to stop the applications there.
     if rand::random() { old.work(&Workload::default()).await } else { Ok(()) }
 }
@@ -140,6 +143,7 @@ async fn await_equal(primary: &Site, standby: &Site) -> anyhow::Result<Logs> {
             "{mirror:?}"
         );
         offsets_are_equal(&source, &copy).await?;
+        ensure!(primary.registry().await? == standby.registry().await?, "the registries differ");
         let logs = primary.logs().await?;
         ensure_equal(&logs, &standby.logs().await?)?;
         for &(topic, index) in logs.keys() {

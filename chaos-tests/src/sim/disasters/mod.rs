@@ -22,7 +22,12 @@ pub(super) fn simulate(seed: u64, options: Options, dir: TempDir) -> anyhow::Res
     let (timeouts, bucket) =
         (Timeouts::new(lag_ms(seed), &[]), is_tiered.then(|| Bucket::new(seed)));
     let cluster = Cluster::new(seed, nodes, timeouts, Links::PLAIN, bucket, options.level, dir)?;
-    let site = Site { control: cluster.control.clone(), nodes: 1..=nodes, is_tiered };
+    let site = Site {
+        control: cluster.control.clone(),
+        nodes: 1..=nodes,
+        is_tiered,
+        schemas: Default::default(),
+    };
     let rounds = options.windows.div_ceil(2);
     application::simulate(seed, cluster, Vec::new(), async move |shared| {
         site.create_topics().boxed_local().await?;

@@ -26,6 +26,7 @@ enum Disaster {
 /// What a lost cluster had.
 struct Source {
     logs: Logs,
+    registry: String,
     offset: Option<u64>,
     as_of_ms: Option<i64>,
 }
@@ -68,6 +69,7 @@ pub(super) async fn run(mut site: Site, rounds: usize) -> anyhow::Result<String>
                 source.offset
             );
             ensure_equal(&source.logs, &logs)?;
+            ensure!(site.registry().await? == source.registry, "the registries differ");
             continue;
         }
         for (id @ (topic, index), mut expected) in source.logs {
@@ -133,8 +135,12 @@ async fn lose(
     site.work(workload).await?;
     // The markers of the last transaction follow its commit.
     pause(300..600).await;
-    let mut source =
-        Source { logs: site.logs().await?, offset: committed(&client).await?, as_of_ms: None };
+    let mut source = Source {
+        logs: site.logs().await?,
+        registry: site.registry().await?,
+        offset: committed(&client).await?,
+        as_of_ms: None,
+    };
     match disaster {
         Disaster::Shutdown => {
             site.each(Cluster::stop_in_order).await;
@@ -203,7 +209,11 @@ fn offsets(problem: &str) -> Option<std::ops::RangeInclusive<u64>> {
 /// Verifies the bucket as the command does, follows the runbook, and returns the problems.
 async fn discard_damage(client: &Client, logs: &Logs) -> anyhow::Result<Vec<String>> {
     let (admin, mut problems) = (client.admin(), Vec::new());
-    for &(topic, partition) in logs.keys() {
+    let has_registry =
+        admin.list_topics().await?.iter().any(|it| it.name == ottla_proto::SCHEMAS_TOPIC);
+    for (topic, partition) in
+        logs.keys().copied().chain(has_registry.then_some((ottla_proto::SCHEMAS_TOPIC, 0)))
+    {
         let request =
             v1::VerifyBucketRequest { topic: topic.to_owned(), partition, ..Default::default() };
         retry("discarding damaged objects", async || {

@@ -5,6 +5,7 @@ use crate::sim::cluster::control::Control;
 use crate::sim::cluster::{Cluster, SECOND_CLUSTER};
 use crate::sim::mirror::checks::{partitions, read_until};
 use crate::sim::mirror::workload::{self, COMPACTED, TOPICS, Workload};
+use crate::sim::schemas::SchemaLedger;
 use crate::sim::trace;
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -18,7 +19,9 @@ use tokio::time::sleep;
 /// The committed records of each partition.
 pub(super) type Logs = BTreeMap<(&'static str, u32), Vec<Record>>;
 
+#[derive(Clone)]
 pub(super) struct Site {
+    pub(super) schemas: std::rc::Rc<SchemaLedger>,
     pub(super) control: Control,
     pub(super) nodes: RangeInclusive<u64>,
     pub(super) is_tiered: bool,
@@ -61,7 +64,7 @@ impl Site {
     /// Starts another cluster.
     pub(super) async fn next(&self) -> anyhow::Result<Self> {
         let nodes = self.nodes.start() + SECOND_CLUSTER..=self.nodes.end() + SECOND_CLUSTER;
-        let next = Self { control: self.control.clone(), nodes, is_tiered: self.is_tiered };
+        let next = Self { nodes, ..self.clone() };
         next.each(Cluster::add).await.into_iter().collect::<anyhow::Result<()>>()?;
         Ok(next)
     }
@@ -99,6 +102,11 @@ impl Site {
         Ok(())
     }
 
+    /// All versions of all subjects.
+    pub(super) async fn registry(&self) -> anyhow::Result<String> {
+        Ok(self.client().await?.admin().call_registry("GET", "/schemas", "").await?.body)
+    }
+
     pub(super) async fn logs(&self) -> anyhow::Result<Logs> {
         let (client, mut logs) = (self.client().await?, Logs::new());
         for id in partitions(&client).await? {
@@ -114,7 +122,8 @@ impl Site {
     pub(super) async fn work(&self, workload: &Workload) -> anyhow::Result<()> {
         let client = self.client().await?;
         let stop = pause(1_000..4_000).map(|()| workload.stop());
-        tokio::join!(workload.run(&client).boxed_local(), stop).0
+        let schemas = self.schemas.run(self.nodes.clone(), pause(0..1_000)).boxed_local();
+        tokio::try_join!(workload.run(&client).boxed_local(), schemas, stop.map(Ok)).map(drop)
     }
 
     /// Runs the applications until `before` ends. Then they and all nodes lose power.
@@ -124,6 +133,7 @@ impl Site {
             before.then(|()| self.each(|cluster, node| cluster.lose_power(node, rand::random())));
         tokio::select! {
             result = workload.run(&client).boxed_local() => result,
+            Err(error) = self.schemas.run(self.nodes.clone(), std::future::pending()).boxed_local() => Err(error),
             _ = loss => Ok(()),
         }
     }

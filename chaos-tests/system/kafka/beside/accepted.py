@@ -108,6 +108,7 @@ ALL = [
     Accepted("describe topic options", "all.*.Configs.key.expiry.enable", TOPIC_OPTIONS, ABSENT),
     Accepted("describe topic options", "all.*.Configs.key.partitioner", TOPIC_OPTIONS, ABSENT),
     Accepted("describe topic options", "all.*.Configs.key.index", TOPIC_OPTIONS, ABSENT),
+    Accepted("describe topic options", "all.*.Configs.schema.*", TOPIC_OPTIONS, ABSENT),
     Accepted("describe broker options", "*.min.insync.replicas.Value", REPLICAS, "1", "2"),
     Accepted("* options", "*.Configs.min.insync.replicas.ConfigSource", REPLICAS, 3),
     Accepted("change options", "unknown option of a broker.*", UNKNOWN_OPTION, 0, 40),

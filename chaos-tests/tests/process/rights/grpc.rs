@@ -203,6 +203,20 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
         ("ottla.v1.ClusterService/RemoveNode", nothing(), cluster(O::Alter)),
         ("ottla.v1.ClusterService/ReplaceDisk", nothing(), cluster(O::Alter)),
         ("ottla.v1.ClusterService/DrainNode", nothing(), cluster(O::Alter)),
+        (
+            "ottla.v1.ClusterService/CallRegistry",
+            body(v1::CallRegistryRequest {
+                method: "DELETE".into(),
+                path: format!("/subjects/{}-key", name()),
+                body: String::new(),
+            }),
+            topic(O::Delete),
+        ),
+        (
+            "ottla.v1.ClusterService/ReadRegistry",
+            body(v1::ReadRegistryRequest { path: format!("/subjects/{}-value/versions", name()) }),
+            topic(O::Read),
+        ),
         ("ottla.v1.ClusterService/ListClients", nothing(), cluster(O::Describe)),
         ("ottla.v1.ClusterService/DescribeAutopilot", nothing(), cluster(O::Describe)),
         ("ottla.v1.ClusterService/AlterAutopilot", nothing(), cluster(O::Alter)),
@@ -374,6 +388,7 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
         ("ottla.v1.BucketService/DescribeRecoveryPoint", nothing(), cluster(O::Describe)),
         ("ottla.v1.AccessService/ExportAccess", nothing(), cluster(O::Alter)),
         ("ottla.v1.AccessService/ImportAccess", nothing(), cluster(O::Alter)),
+        ("ottla.internal.v1.LogNodeService/Write", nothing(), ToBeNode),
         ("ottla.internal.v1.BucketNodeService/FlushNode", nothing(), ToBeNode),
         ("ottla.internal.v1.RaftService/AppendEntries", nothing(), ToBeNode),
         ("ottla.internal.v1.RaftService/Vote", nothing(), ToBeNode),

@@ -8,8 +8,8 @@ use crate::{Broker, Topic};
 use ottla_metadata::controller::Precondition;
 use ottla_metadata::image::Image;
 use ottla_metadata::records::{
-    ConfigResource, FeatureLevel, KEY_OPTIONS, KEY_PARTITIONER, OptionEntry, TopicSource,
-    is_discardable, is_kafka_option,
+    ConfigResource, FeatureLevel, KEY_OPTIONS, KEY_PARTITIONER, OptionEntry, TopicConfig,
+    TopicSource, is_discardable, is_kafka_option, is_schema_option,
 };
 use ottla_proto::v1::{self, ConfigSource, ErrorReason};
 use ottla_proto::{ApiError, NodeId};
@@ -100,21 +100,22 @@ pub(super) async fn discard_unstorable(
 
 /// The options from feature level 6 on that Kafka does not have.
 fn is_own_option(name: &str) -> bool {
-    name == "deletion.protection" || KEY_OPTIONS.contains(&name)
+    name == "deletion.protection" || KEY_OPTIONS.contains(&name) || is_schema_option(name)
 }
 
 fn is_unstorable(level: FeatureLevel, name: &str) -> bool {
     (level < FeatureLevel::SAFE_RECOVERY && is_own_option(name))
         || (level < FeatureLevel::KEYS_WITH_QUEUES && name == KEY_PARTITIONER)
+        || (level < FeatureLevel::SCHEMAS && is_schema_option(name))
         || (level < FeatureLevel::KAFKA_OPTIONS && is_kafka_option(name))
 }
 
 /// Tools write back every option that was described, including the defaults.
 fn discard_at(level: FeatureLevel, set: &mut HashMap<String, String>, unset: &mut Vec<String>) {
     let has_no_effect = |name: &str, value: &str| match is_own_option(name) {
-        true => {
-            value.eq_ignore_ascii_case(if name == KEY_PARTITIONER { "murmur2" } else { "false" })
-        }
+        true => TopicConfig::default()
+            .entries()
+            .any(|it| it.0 == name && it.1.eq_ignore_ascii_case(value)),
         false => is_discardable(name, value),
     };
     set.retain(|name, value| !(is_unstorable(level, name) && has_no_effect(name, value)));

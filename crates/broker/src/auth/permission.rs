@@ -1,6 +1,7 @@
 //! What an operation requires of its caller.
 
 use ottla_access::{Operation, Resource};
+use ottla_proto::SCHEMAS_TOPIC;
 
 /// A requirement that the ACLs must meet.
 pub enum Permission<'a> {
@@ -31,14 +32,20 @@ impl<'a> Permission<'a> {
         // A wildcard on topics must reveal neither the secrets of webhooks, nor the copy of a denied topic.
         let is_restricted = name == ottla_proto::SHARES_TOPIC
             || name.starts_with(ottla_mirror::UNREPLICATED_PREFIX);
-        match operation == Operation::Read && is_restricted {
+        let changes_registry = name == SCHEMAS_TOPIC
+            && !matches!(
+                operation,
+                Operation::Read | Operation::Describe | Operation::DescribeConfigs
+            );
+        match operation == Operation::Read && is_restricted || changes_registry {
             true => on_topic.and(Self::cluster(Operation::Alter)),
             false => on_topic,
         }
     }
 
     pub(crate) fn create_topic(name: &'a str) -> Self {
-        Self::OnClusterOr(Operation::Create, Resource::topic(name))
+        let create = Self::OnClusterOr(Operation::Create, Resource::topic(name));
+        if name == SCHEMAS_TOPIC { create.and(Self::cluster(Operation::Alter)) } else { create }
     }
 
     pub(crate) fn group(operation: Operation, name: &'a str) -> Self {

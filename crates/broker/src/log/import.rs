@@ -44,9 +44,12 @@ impl Broker {
         deadline: Instant,
     ) -> Result<u64, ApiError> {
         let topic = request.topic.clone();
-        check_not_internal(&topic)?;
         // With stale metadata, two nodes could forward the request to each other.
         let image = self.metadata.current_image(deadline).await?;
+        // The schema registry accepts batches only while it is restored.
+        if image.check_restored(&topic).is_ok() {
+            check_not_internal(&topic)?;
+        }
         image.require_level(FeatureLevel::DISASTER_RECOVERY)?;
         image.check_not_copying(&topic)?;
         let id = super::partition_of(&image, &topic, request.partition)?;

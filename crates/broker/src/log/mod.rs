@@ -18,6 +18,7 @@ mod produce;
 mod producers;
 mod redirects;
 mod search;
+mod write;
 
 pub use discarded::Discarded;
 pub use fetch::{Consume, Consumer, Fetch, FetchResult, Selection, longest_field};
@@ -61,7 +62,7 @@ pub(crate) fn partition_of(
 }
 
 fn check_not_internal(topic: &str) -> Result<(), ApiError> {
-    if is_internal_topic(topic) {
+    if is_internal_topic(topic) || topic == ottla_proto::SCHEMAS_TOPIC {
         let message = format!("`{topic}` is internal: only nodes can modify its records");
         return Err(ApiError::new(ErrorReason::InvalidTopicName, message));
     }

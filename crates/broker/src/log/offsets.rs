@@ -53,7 +53,11 @@ impl Operation for v1::DeleteRecordsRequest {
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let Self { topic, partition, before_offset, .. } = self;
-        check_not_internal(&topic)?;
+        // The download of the schema registry can continue only after a damaged object is discarded.
+        let image = call.broker.metadata.image();
+        if !image.topic_ids.get(&topic).is_some_and(|id| image.remote.is_restoring(*id)) {
+            check_not_internal(&topic)?;
+        }
         let id = call.broker.catalog().partition_id(&topic, partition);
         if let Some((tier, id)) = call.broker.tier.as_ref().zip(id)
             && let Some(low_watermark) = Box::pin(tier.delete_unrestored(id, before_offset)).await?

@@ -1,4 +1,4 @@
-//! The read path of all operations, and the node's own writes, wherever the leader is.
+//! The read path of all operations, wherever the leader is.
 
 use super::decompression::Decompression;
 use super::payload;
@@ -12,9 +12,7 @@ use ottla_metadata::image::Image;
 use ottla_proto::v1::produce_request::Payload;
 use ottla_proto::v1::{self, ErrorReason as R, fetch_response};
 use ottla_proto::{ApiError, Leader, LeaderEpoch, NodeId, Offset, PartitionId, TopicId};
-use ottla_replication::{
-    Acks, FetchOptions, Fetched, Isolation, ProduceOptions, Replicas, leader_in,
-};
+use ottla_replication::{FetchOptions, Fetched, Isolation, Replicas};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -283,36 +281,6 @@ impl Partitions {
             .records((batches, aborted), params.offset, payload::DecodeLimits::NONE)
             .await?;
         Ok(Records { records, next, log_start, high_watermark })
-    }
-
-    /// Writes records, and waits until they are committed.
-    pub(crate) async fn write(
-        &self,
-        image: &Image,
-        topic: &str,
-        index: u32,
-        payload: Payload,
-        deadline: Instant,
-    ) -> Result<(), ApiError> {
-        let id = image.topic_by_name(topic).map(|topic| PartitionId { topic: topic.id, index });
-        let payload = Some(payload);
-        match id.and_then(|id| leader_in(image, id)) {
-            Some(leader) if leader.node_id != self.node_id => {
-                let request = v1::ProduceRequest {
-                    topic: topic.to_owned(),
-                    partition: index,
-                    payload,
-                    ..Default::default()
-                };
-                let response = self.peers.produce(&leader, request, deadline - Instant::now());
-                self.while_leading((topic, index), &leader, response).await.map(drop)
-            }
-            _ => {
-                let batch = payload::batch(payload, None, false, self.metadata.clock().now_ms())?;
-                let options = ProduceOptions::new(Acks::All, deadline);
-                self.replicas.produce(topic, index, batch, options).await?.wait().await.map(drop)
-            }
-        }
     }
 }
 

@@ -1,11 +1,11 @@
 //! Validates and appends client writes.
 
 use super::{Discarded, check_not_internal, payload};
-use crate::Broker;
 use crate::clients::Client;
 use crate::operation::{Call, Operation};
 use crate::quotas::{Quota, Throttle};
 use crate::transaction::TransactionRef;
+use crate::{Broker, Topic};
 use futures::FutureExt as _;
 use ottla_commitlog::format::{Conditions, FormatError, STANDARD_INFLATED_BYTES, ValidBatch};
 use ottla_metadata::records::FeatureLevel;
@@ -42,6 +42,8 @@ pub struct PendingAppend {
     client: Option<Arc<Client>>,
     span: Span,
     throttle: Throttle,
+    /// Set if the batch violates a schema, and can only succeed as a retry.
+    violation: Option<Box<ApiError>>,
     /// With acks=0, the response to send without waiting.
     pub immediate: Option<v1::ProduceResponse>,
 }
@@ -108,6 +110,7 @@ impl Produce {
             leader_epoch: None,
             trace_parent: span.traceparent(),
         };
+        let mut violation = None;
         let queued = async {
             broker.check_not_stale()?;
             if expected_id.is_some() {
@@ -121,10 +124,17 @@ impl Produce {
             if broker.replicas.images().borrow().check_writable(&topic).is_err() {
                 Box::pin(await_promotion(broker, &topic, deadline)).await?;
             }
-            let mut batch = recompress(broker, &topic, batch.waiting_for(self.waits_for)).await?;
+            let mut batch = batch.waiting_for(self.waits_for);
             if let Some(conditions) = conditions {
                 batch.set_conditions(conditions);
             }
+            let config = topic_of(broker, &topic, deadline).await?;
+            if let Some(config) = config.as_ref().filter(|it| it.config.validates_schemas()) {
+                (batch, violation) =
+                    Box::pin(broker.validate(context, (config, partition), batch, deadline))
+                        .await?;
+            }
+            batch = recompress(broker, config.as_deref(), batch).await?;
             if is_transactional {
                 check_markers_written(broker, &topic, partition)?;
                 let transaction = TransactionRef {
@@ -152,6 +162,7 @@ impl Produce {
             client: context.client.clone(),
             span,
             throttle,
+            violation,
             immediate,
         })
     }
@@ -180,7 +191,7 @@ impl Operation for ProduceAnywhere {
 impl PendingAppend {
     /// Returns the immediate response if there is one, and otherwise waits for what `acks` promises.
     pub async fn response(self) -> Result<v1::ProduceResponse, ApiError> {
-        let Self { broker, ticket, client, mut span, throttle, immediate } = self;
+        let Self { broker, ticket, client, mut span, throttle, violation, immediate } = self;
         if let Some(response) = immediate {
             return Ok(response);
         }
@@ -191,6 +202,9 @@ impl PendingAppend {
                 Err(ApiError::new(ErrorReason::LeadershipLost, error.message))
             }
         };
+        let produced = produced.map_err(|error| {
+            violation.filter(|_| error.conflict().is_some()).map_or(error, |it| *it)
+        });
         let record_error = |error: &ApiError| client.iter().for_each(|it| it.record_error(error));
         let produced = produced.inspect_err(record_error).inspect_err(|error| span.fail(error))?;
         Ok(v1::ProduceResponse {
@@ -259,15 +273,29 @@ fn check_size(broker: &Broker, topic: &str, batch: &ValidBatch) -> Result<(), Ap
     Ok(())
 }
 
+/// A write waits for a topic that this node does not know yet, and must not bypass its options.
+async fn topic_of(
+    broker: &Broker,
+    name: &str,
+    deadline: Instant,
+) -> Result<Option<Arc<Topic>>, ApiError> {
+    let known = broker.metadata.image().topic_by_name(name).cloned();
+    match known {
+        None => Ok(Box::pin(broker.metadata.current_image(deadline))
+            .await?
+            .topic_by_name(name)
+            .cloned()),
+        known => Ok(known),
+    }
+}
+
 /// Applies the topic's `compression.type`.
 async fn recompress(
     broker: &Broker,
-    topic: &str,
+    topic: Option<&Topic>,
     batch: ValidBatch,
 ) -> Result<ValidBatch, ApiError> {
-    let image = broker.metadata.image();
-    match image.topic_by_name(topic).and_then(|topic| payload::codec(topic.config.compression_type))
-    {
+    match topic.and_then(|topic| payload::codec(topic.config.compression_type)) {
         Some(codec) if batch.header().compression() != Ok(codec) => {
             let recompressed =
                 broker.partitions.decompression.run(move || batch.recompressed(codec));

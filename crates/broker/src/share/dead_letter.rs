@@ -153,7 +153,7 @@ impl JobRecords {
                 _ => write.partition.index % topic.partitions.max(1),
             };
             let payload = self.partitions.encode(records, producer, limit).await?;
-            self.partitions.write(&image, &to, index, payload, deadline).await
+            self.partitions.write(&image, (&to, index), payload, None, deadline).await
         };
         match (written.await, offsets.first()) {
             (Ok(()), _) => Ok(Outcome::Written(offsets)),

@@ -89,8 +89,9 @@ pub(super) async fn run(args: Restore) -> anyhow::Result<ExitCode> {
         timeout: args.connection.timeout,
     };
     let terminal = Arc::new(Terminal::default());
-    let plan = block_in_place(|| RestorePlan::load(options, &*terminal))?;
+    let mut plan = block_in_place(|| RestorePlan::load(options, &*terminal))?;
     let client = args.connection.client().await?;
+    plan.check_registry(&client, &*terminal).await?;
     tokio::select! {
         result = Box::pin(ottla_backup::restore(&client, &plan, terminal.clone())) => result?,
         _ = tokio::signal::ctrl_c(), if !args.dry_run => {

@@ -58,7 +58,7 @@ pub(super) async fn run(args: Args) -> anyhow::Result<ExitCode> {
     } else {
         batches.boxed()
     };
-    let mut printer = Printer::new(&args, total)?;
+    let mut printer = Printer::new(&client, &args, total)?;
     tokio::select! {
         printed = print(batches, &mut printer) => printed?,
         _ = tokio::signal::ctrl_c() => {

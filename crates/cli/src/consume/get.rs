@@ -64,8 +64,10 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
         key.to_vec()
     });
     let max = if args.history { args.max } else { Some(1) };
-    let topic = args.connection.client().await?.keys(&args.topic);
-    let mut printer = Printer::with(&args.print, args.connection.format, max.map(u64::from), None)?;
+    let client = args.connection.client().await?;
+    let topic = client.keys(&args.topic);
+    let mut printer =
+        Printer::with(&client, &args.print, args.connection.format, max.map(u64::from), None)?;
     let (newest_first, max_records) = (args.reverse || !args.history, max.unwrap_or(u32::MAX));
     let mut next = Some(HistoryOptions { newest_first, from: args.from, max_records });
     let mut must_warn = args.history;

@@ -34,7 +34,7 @@ pub(super) async fn run(args: &Args, group: &str) -> anyhow::Result<ExitCode> {
     };
     let consumer = consumer(&client, args, group).await?;
     tokio::spawn(tell_missing(client.clone(), args.topics.clone(), args.format()));
-    let mut printer = Printer::new(args, None)?;
+    let mut printer = Printer::new(&client, args, None)?;
     let mut last = None;
     let (mut interrupt, mut terminate) =
         (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);

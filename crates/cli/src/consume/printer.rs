@@ -5,7 +5,7 @@ use super::{Args, render, schemas};
 use anyhow::Context as _;
 use ottla_cli::output::Format;
 use ottla_cli::progress::{Progress, Unit, output_is_elsewhere};
-use ottla_client::{ReadBatch, Record};
+use ottla_client::{Client, ReadBatch, Record};
 use ottla_schemas::Decoder;
 use std::borrow::Cow;
 use std::io::{self, BufWriter, Write};
@@ -36,8 +36,13 @@ pub(super) struct PrintArgs {
     )]
     null: String,
 
+    /// Do not decode. By default, keys and values with a registered schema are printed as JSON, or
+    /// added as decoded_key and decoded_value with --format json.
+    #[arg(long)]
+    raw: bool,
+
     #[command(flatten)]
-    schemas: schemas::SchemaArgs,
+    registry: crate::registry::RegistryArgs,
 }
 
 /// Output format of a record.
@@ -59,11 +64,12 @@ pub(super) struct Printer<W> {
 
 impl Printer<BufWriter<io::StdoutLock<'static>>> {
     /// `total` is the number of records to expect, if known.
-    pub(super) fn new(args: &Args, total: Option<u64>) -> anyhow::Result<Self> {
-        Self::with(&args.print, args.format(), args.max, total)
+    pub(super) fn new(client: &Client, args: &Args, total: Option<u64>) -> anyhow::Result<Self> {
+        Self::with(client, &args.print, args.format(), args.max, total)
     }
 
     pub(super) fn with(
+        client: &Client,
         args: &PrintArgs,
         format: Format,
         max: Option<u64>,
@@ -76,7 +82,9 @@ impl Printer<BufWriter<io::StdoutLock<'static>>> {
             (Format::Text, Some(template)) => Shape::Template(template, args.null.clone()),
         };
         let progress = Progress::new(Unit::Things("records"), total, output_is_elsewhere());
-        Ok(Self { out, shape, decoder: args.schemas.decoder()?, left: max, progress })
+        let decoder =
+            if args.raw { None } else { Some(Decoder::new(args.registry.connect(client)?)) };
+        Ok(Self { out, shape, decoder, left: max, progress })
     }
 }
 
@@ -100,6 +108,7 @@ impl<W: Write> Printer<W> {
         // A key that is not printed must cause neither requests nor errors.
         let key = record.key.as_ref().filter(|_| !matches!(self.shape, Shape::Raw));
         let decoded = self.decoder.as_mut().map(|decoder| schemas::decode(decoder, key, record));
+        let decoded = decoded.filter(|parts| parts.iter().any(|it| it.1.is_some()));
         let as_text = |decoded: Option<_>| {
             let replace = |it| Cow::Owned(schemas::replaced(topic, partition, record, it));
             decoded.map_or(Cow::Borrowed(record), replace)

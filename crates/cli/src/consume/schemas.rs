@@ -2,29 +2,7 @@
 
 use bytes::Bytes;
 use ottla_client::Record;
-use ottla_schemas::{Decoder, KEY_HEADER, Registry, VALUE_HEADER};
-use std::path::PathBuf;
-
-#[derive(clap::Args)]
-pub(super) struct SchemaArgs {
-    /// URL of a Confluent-compatible schema registry. Avro, Protobuf and JSON Schema keys and values
-    /// are then printed as JSON. With --format json they are added as decoded_key and
-    /// decoded_value.
-    #[arg(long, value_name = "URL", env = "OTTLA_SCHEMA_REGISTRY", hide_env_values = true)]
-    schema_registry: Option<String>,
-
-    /// File that contains USER:PASSWORD for the schema registry.
-    #[arg(long, value_name = "FILE", env = "OTTLA_SCHEMA_REGISTRY_CREDENTIALS")]
-    schema_registry_credentials: Option<PathBuf>,
-}
-
-impl SchemaArgs {
-    pub(super) fn decoder(&self) -> anyhow::Result<Option<Decoder>> {
-        let Some(url) = &self.schema_registry else { return Ok(None) };
-        let registry = Registry::new(url, self.schema_registry_credentials.as_deref(), None)?;
-        Ok(Some(Decoder::new(registry)))
-    }
-}
+use ottla_schemas::{Decoder, KEY_HEADER, VALUE_HEADER};
 
 /// For `key` and `value`: the JSON or the reason for its absence, if it has a schema.
 pub(crate) type Decoded = [(&'static str, Option<Result<String, String>>); 2];

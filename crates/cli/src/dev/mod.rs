@@ -165,6 +165,7 @@ impl Dev {
                 if let Some(first) = self.cluster.plan.nodes.first() {
                     let scheme = if self.cluster.plan.secure { "https" } else { "http" };
                     let port = first.http_port;
+                    output::line(&format!("schema registry: {scheme}://{}", first.rest()))?;
                     output::line(&format!("in a browser: {scheme}://localhost:{port}/"))?;
                 }
                 output::line("ready")?;

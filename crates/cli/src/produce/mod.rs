@@ -1,6 +1,7 @@
 //! `ottla produce`: writes each line of standard input as a record.
 
 mod dates;
+mod encode;
 mod json;
 mod lines;
 mod report;
@@ -99,6 +100,9 @@ pub(crate) struct Args {
     otlp_endpoint: Option<String>,
 
     #[command(flatten)]
+    schemas: encode::EncodeArgs,
+
+    #[command(flatten)]
     connection: Connection,
 }
 
@@ -118,6 +122,7 @@ fn separator(text: &str) -> Result<Separator, String> {
 pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let shape = Shape {
         input: args.input,
+        is_encoded: !args.schemas.encode.is_empty(),
         key_separator: args.key_separator.clone().map(|Separator(bytes)| bytes),
         key: args.key.clone(),
         null: args.null.clone(),
@@ -136,6 +141,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
     };
     let producer = Producer::new(&client, options);
     let topic = producer.topic(&args.topic).await?;
+    let encoders = args.schemas.encoders(&client, &args.topic)?;
     let started = Instant::now();
 
     let stop = CancellationToken::new();
@@ -147,8 +153,17 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
         Input::Lines => None,
     };
     let format = args.connection.format;
-    let sender =
-        Sender { shape, progress, topic, deliveries, dates, format, was_told: false, line: 0 };
+    let sender = Sender {
+        shape,
+        encoders,
+        progress,
+        topic,
+        deliveries,
+        dates,
+        format,
+        was_told: false,
+        line: 0,
+    };
     let mut terminate = signal(SignalKind::terminate())?;
     let sent = tokio::select! {
         sent = sender.send_all(&stop) => sent.map(|()| ExitCode::SUCCESS),
@@ -188,6 +203,7 @@ fn spans_to(endpoint: &str) -> anyhow::Result<Exporter> {
 
 struct Sender {
     shape: Shape,
+    encoders: encode::Encoders,
     progress: Progress,
     topic: TopicProducer,
     deliveries: mpsc::Sender<(u64, Delivery)>,
@@ -225,6 +241,7 @@ impl Sender {
                     warn(&format!("line {}: {doubt}", self.line), self.format);
                 }
                 let record = self.shape.record(line, is_first);
+                let record = record.and_then(|it| it.map(|it| self.encoders.apply(it)).transpose());
                 let Some(record) = record.with_context(|| format!("line {}", self.line))? else {
                     continue;
                 };

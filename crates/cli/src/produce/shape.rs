@@ -21,6 +21,8 @@ pub(super) enum Input {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Shape {
     pub(super) input: Input,
+    /// Whether keys or values are JSON that a schema encodes.
+    pub(super) is_encoded: bool,
     pub(super) key_separator: Option<Vec<u8>>,
     /// The key of every record.
     pub(super) key: Option<String>,
@@ -40,7 +42,9 @@ impl Shape {
     ) -> anyhow::Result<Option<ProducerRecord>> {
         let line = if self.reads_text() { self.text(line, is_first)? } else { line };
         let mut record = match self.input {
-            Input::Json if line.trim_ascii().is_empty() => return Ok(None),
+            _ if (self.is_encoded || self.input == Input::Json) && line.trim_ascii().is_empty() => {
+                return Ok(None);
+            }
             Input::Json => json::record(&line)?,
             Input::Lines if self.is_blank(&line) => return Ok(None),
             Input::Lines => self.split(line)?,
@@ -65,7 +69,10 @@ impl Shape {
     /// Whether lines are parsed as text. Then a byte-order mark and `\r\n` carry no meaning.
     /// Otherwise every byte belongs to the value.
     fn reads_text(&self) -> bool {
-        self.input == Input::Json || self.key_separator.is_some() || self.null.is_some()
+        self.input == Input::Json
+            || self.key_separator.is_some()
+            || self.null.is_some()
+            || self.is_encoded
     }
 
     /// Strips what Windows and its editors add: a byte-order mark at the start, and `\r` at

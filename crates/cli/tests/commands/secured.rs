@@ -84,6 +84,16 @@ const COMMANDS: &[(&str, &str)] = &[
     ("mirror promote own", ""),
     ("mirror rollback own", "!no promoted topics"),
     ("mirror delete own", "own"),
+    ("schema register jobs-value schema.avsc", "version 1"),
+    ("schema check jobs-value schema.avsc", "compatible with"),
+    ("schema config jobs-value --compatibility full", "FULL"),
+    ("schema list", "AVRO"),
+    ("schema show jobs-value", "\"int\""),
+    (
+        "schema copy --from https://$REST --registry-ca dev/certs/ca.pem --registry-credentials login",
+        "1 subject",
+    ),
+    ("schema delete jobs-value", "jobs-value: 1"),
     ("topic alter jobs --config remote.storage.enable=true", "jobs"),
     ("bucket flush", "has all positions"),
     ("bucket status", "jobs"),
@@ -213,6 +223,8 @@ async fn every_command_works_on_a_secured_cluster() -> anyhow::Result<()> {
     let _open = open_transaction(field("bootstrap"), credentials).await?;
     std::fs::write(dir.path().join("input"), "one\ntwo\n")?;
     let password = std::fs::read_to_string(field("password_file"))?;
+    std::fs::write(dir.path().join("schema.avsc"), "\u{feff}\"int\"\r\n")?;
+    std::fs::write(dir.path().join("login"), format!("admin:{password}"))?;
     let properties = format!(
         "security.protocol=SASL_SSL\nssl.ca.location=dev/certs/ca.pem\n\
          sasl.mechanism=SCRAM-SHA-512\nsasl.username=admin\nsasl.password={password}"
@@ -223,7 +235,7 @@ async fn every_command_works_on_a_secured_cluster() -> anyhow::Result<()> {
     for (line, expected) in COMMANDS {
         let segment = first_segment(&dir.path().join("backup")).unwrap_or_default();
         let line = line.replace("$BOOTSTRAP", field("bootstrap")).replace("$HTTP", field("http"));
-        let line = line.replace("$KAFKA", field("kafka"));
+        let line = line.replace("$KAFKA", field("kafka")).replace("$REST", field("rest"));
         let mut command = ottla();
         command.args(line.replace("$SEGMENT", &segment).split(' ')).current_dir(dir.path());
         command.env("OTTLA_PROFILES", field("profiles"));

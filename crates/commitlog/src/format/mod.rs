@@ -46,7 +46,7 @@ pub use header::{BatchHeader, HEADER_LEN, batch_headers, check_batch, dated};
 pub use legacy::upgrade_message;
 pub use marker::{EndTxnMarker, TxnOutcome, decode_marker, encode_marker};
 pub use premise::Premise;
-pub use records::{decode_records, for_each_key};
+pub use records::{RecordView, decode_records, for_each_key, for_each_record};
 pub use rewrite::{Placeholder, encode_kept, encode_placeholder};
 pub use valid::ValidBatch;
 

@@ -93,6 +93,44 @@ pub fn for_each_key(
     batch: &[u8],
     mut visit: impl FnMut(u32, &[u8]),
 ) -> Result<(), FormatError> {
+    for_each_record(header, batch, |delta, record| {
+        record.key.into_iter().for_each(|key| visit(delta, key))
+    })
+}
+
+/// A record that borrows from its batch.
+pub struct RecordView<'a> {
+    /// The key, unless it is null.
+    pub key: Option<&'a [u8]>,
+    /// The value, unless it is null.
+    pub value: Option<&'a [u8]>,
+    headers: &'a [u8],
+}
+
+impl RecordView<'_> {
+    /// The value of the last header with this name.
+    #[must_use]
+    pub fn header(&self, name: &str) -> Option<&[u8]> {
+        let (mut cursor, mut found) = (Cursor::new(self.headers), None);
+        while cursor.position() < self.headers.len() {
+            let (at, value) = header(&mut cursor).ok()?;
+            if self.headers[at] == *name.as_bytes() {
+                found = value;
+            }
+        }
+        Some(&self.headers[found?])
+    }
+}
+
+/// Passes the offset delta and the content of each record in a batch whose CRC was checked.
+///
+/// # Errors
+/// The records are malformed.
+pub fn for_each_record(
+    header: &BatchHeader,
+    batch: &[u8],
+    mut visit: impl FnMut(u32, RecordView<'_>),
+) -> Result<(), FormatError> {
     let inflated;
     let records = match header.compression()? {
         Compression::None => &batch[HEADER_LEN..],
@@ -103,11 +141,11 @@ pub fn for_each_key(
     };
     let mut cursor = Cursor::new(records);
     for index in 0..header.record_count {
-        let RawRecord { offset_delta: delta, key, .. } = parse_record(&mut cursor, index)?;
+        let RawRecord { offset_delta: delta, key, value, headers, .. } =
+            parse_record(&mut cursor, index)?;
         let delta = u32::try_from(delta).map_err(|_| FormatError::OffsetDelta { index, delta })?;
-        if let Some(key) = key {
-            visit(delta, &records[key]);
-        }
+        let (key, value) = (key.map(|it| &records[it]), value.map(|it| &records[it]));
+        visit(delta, RecordView { key, value, headers: &records[headers] });
     }
     Ok(())
 }

@@ -21,7 +21,7 @@ impl Failure {
         Self { status, error }
     }
 
-    fn apply(&self, mut response: Response) -> Response {
+    pub(super) fn apply(&self, mut response: Response) -> Response {
         *response.status_mut() = self.status;
         if let Some(wait) = self.error.retry_after {
             response.headers_mut().insert(header::RETRY_AFTER, (wait.as_secs() + 1).into());

@@ -7,6 +7,7 @@ mod error;
 mod jobs;
 mod keys;
 mod records;
+mod registry;
 
 use axum::Router;
 
@@ -55,10 +56,6 @@ struct Call<T> {
 /// The server must add the `Arc<Connection>` to each request.
 pub fn router(broker: Arc<Broker>, requires_certificate: bool, stop: CancellationToken) -> Router {
     let api = Arc::new(Api { broker, requires_certificate, stop });
-    let unknown = async || {
-        let error = ApiError::invalid("unknown path or method; see GET /v1/openapi.json");
-        Failure::with_status(StatusCode::NOT_FOUND, error)
-    };
     Router::new()
         .route("/v1/topics/{topic}/records", post(records::produce))
         .route("/v1/topics/{topic}/keys/{key}", get(keys::get).put(keys::write).delete(keys::write))
@@ -73,7 +70,7 @@ pub fn router(broker: Arc<Broker>, requires_certificate: bool, stop: Cancellatio
         .route("/v1/queues/{queue}/settle", post(jobs::settle))
         .route_layer(middleware::from_fn_with_state(Arc::clone(&api), reject_if_stale))
         .route("/v1/openapi.json", get(async || ([(header::CONTENT_TYPE, JSON)], OPENAPI)))
-        .fallback(unknown)
+        .fallback(registry::handle)
         .with_state(api)
 }
 
@@ -93,23 +90,23 @@ async fn reject_if_stale(State(api): State<Arc<Api>>, request: Request, next: Ne
 type Named = (State<Arc<Api>>, Path<String>);
 
 impl Api {
-    async fn receive<T: DeserializeOwned>(&self, request: Request) -> Result<Call<T>, Failure> {
-        let (parts, body) = request.into_parts();
+    async fn authenticate(
+        &self,
+        parts: &http::request::Parts,
+    ) -> Result<(RequestContext, Arc<Connection>), ApiError> {
         let (headers, connection) =
-            (parts.headers, parts.extensions.get::<Arc<Connection>>().cloned());
+            (&parts.headers, parts.extensions.get::<Arc<Connection>>().cloned());
         let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
         let connection = connection
             .ok_or_else(|| ApiError::new(R::Internal, "the request has no connection"))?;
         let session = connection.session();
         // Otherwise any web page could use a node that its visitor can reach.
         if headers.contains_key(header::ORIGIN) {
-            return Err(
-                ApiError::new(R::AccessDenied, "the REST API does not serve browsers").into()
-            );
+            return Err(ApiError::new(R::AccessDenied, "the REST API does not serve browsers"));
         }
         if self.requires_certificate && !session.has_certificate() {
             let message = "this port requires a client certificate (`tls_client_auth`)";
-            return Err(ApiError::new(R::AccessDenied, message).into());
+            return Err(ApiError::new(R::AccessDenied, message));
         }
         let authorizer = self.broker.authorizer();
         let [client_id, software] =
@@ -126,6 +123,16 @@ impl Api {
                         .record_error(error)
                 })?,
         };
+        let context =
+            self.broker.context(principal, client_id, Some(session), Some(Arc::clone(&connection)));
+        Ok((context.of_client(clients, Protocol::Rest, software), connection))
+    }
+
+    async fn receive<T: DeserializeOwned>(&self, request: Request) -> Result<Call<T>, Failure> {
+        let (parts, body) = request.into_parts();
+        let (context, connection) = self.authenticate(&parts).await?;
+        let headers = parts.headers;
+        let text = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
         let media_type = text("content-type").and_then(|text| text.split(';').next());
         let is_json = media_type.is_some_and(|name| name.trim().eq_ignore_ascii_case(JSON))
             && text("content-encoding").is_none_or(|name| name.eq_ignore_ascii_case("identity"));
@@ -149,10 +156,6 @@ impl Api {
         let json = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&body);
         let body = serde_json::from_slice(if json.is_empty() { b"{}" } else { json });
         let body = body.map_err(|error| ApiError::invalid(format!("invalid body: {error}")))?;
-        let context = self
-            .broker
-            .context(principal, client_id, Some(session), Some(Arc::clone(&connection)))
-            .of_client(clients, Protocol::Rest, software);
         Ok(Call { context, headers, body, connection, charge })
     }
 }

@@ -29,6 +29,10 @@ impl Selection {
     }
 
     pub(crate) fn has_topic(&self, name: &str) -> bool {
+        // The records of any selected topic may need it.
+        if name == ottla_proto::SCHEMAS_TOPIC {
+            return !self.topics.exclude.is_match(name);
+        }
         // Services such as MSK write their own topics continuously.
         let is_service_topic = self.topics.include.is_empty() && name.starts_with("__");
         !is_service_topic && !is_internal_topic(name) && self.topics.matches(name)

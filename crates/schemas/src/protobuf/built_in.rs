@@ -5,7 +5,9 @@ pub(super) const BUILT_IN: &[(&str, &str)] = &[
     (
         "confluent/meta.proto",
         r#"package confluent; import "google/protobuf/descriptor.proto";
-        message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }
+        message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3;
+        repeated Rule rules = 4; }
+        message Rule { string name = 1; string doc = 2; string expr = 3; string sql = 4; }
         extend google.protobuf.FileOptions { Meta file_meta = 1088; }
         extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
         extend google.protobuf.FieldOptions { Meta field_meta = 1088; }
@@ -17,8 +19,10 @@ pub(super) const BUILT_IN: &[(&str, &str)] = &[
         "package confluent.type;
         message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }",
     ),
-    (
-        "google/type/date.proto",
+    // Some clients use this path.
+("confluent/types/decimal.proto", "import public 'confluent/type/decimal.proto';"),
+("confluent/type/variant.proto", "package confluent.type; message Variant { bytes metadata = 1; bytes value = 2; }"),
+("google/type/date.proto",
         "package google.type; message Date { int32 year = 1; int32 month = 2; int32 day = 3; }",
     ),
     (

@@ -433,7 +433,7 @@ pub(super) const FIXED: &[NodeOption] = &[
         NodeValue::Text,
         NodeDefault::None,
         "The URL of a Confluent-compatible schema registry, with which the console shows Avro, \
-         Protobuf and JSON Schema records as JSON.",
+         Protobuf and JSON Schema records as JSON. Default: the built-in registry.",
     ),
     fixed(
         "session_timeout_ms",

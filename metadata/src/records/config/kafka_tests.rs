@@ -91,6 +91,7 @@ fn a_new_topic_describes_the_options_of_kafka_4() {
     described.retain(|entry| {
         !["deletion.protection", "durability", "key.expiry.enable", "key.index", "key.partitioner"]
             .contains(&entry.info.name)
+            && !super::is_schema_option(entry.info.name)
     });
     assert_eq!(described.len(), KAFKA_4.len());
     for (entry, (name, default)) in described.iter().zip(KAFKA_4) {

@@ -19,6 +19,7 @@ mod keys;
 mod node;
 mod node_value;
 mod quotas;
+mod schemas;
 mod tiering;
 mod values;
 
@@ -35,8 +36,12 @@ pub use keys::{KEY_INDEX, KEY_OPTIONS, KEY_PARTITIONER, KeyIndex};
 pub use node::{NodeOptions, node_option, node_options};
 pub use node_value::{MAX_NODE_MEMORY_BYTES, MAX_NODE_MS, NodeDefault, NodeOption, NodeValue};
 pub use quotas::{ClientQuotas, Quota};
+pub use schemas::is_schema_option;
 pub use tiering::{enables_tiering, is_discardable, is_kafka_option};
-pub use values::{CleanupPolicy, CompressionType, Durability, LogFilter, Ratio, TimestampType};
+pub use values::{
+    CleanupPolicy, CompressionType, Durability, LogFilter, Ratio, SchemaValidation, TimestampType,
+    ViolationAction,
+};
 
 use ottla_proto::{MAX_BATCH_BYTES, Partitioner, STANDARD_BATCH_BYTES};
 use serde::{Deserialize, Serialize};
@@ -244,6 +249,20 @@ options! {
     retention_bytes: i64 = "retention.bytes", UNLIMITED, UNLIMITED, i64::MAX;
     /// The age at which segments are deleted. -1 means no limit.
     retention_ms: i64 = "retention.ms", 7 * DAY_MS.cast_signed(), UNLIMITED, i64::MAX;
+    /// Like schema.value.validation, for keys and the subject TOPIC-key.
+    schema_key_validation: SchemaValidation = "schema.key.validation", SchemaValidation::None,
+        SchemaValidation::None, SchemaValidation::Json;
+    /// Like schema.value.version, for keys.
+    schema_key_version: i64 = "schema.key.version", -1, -1, i64::from(i32::MAX);
+    /// Whether a batch with a record that violates its schema is rejected, or written and counted.
+    schema_validation_action: ViolationAction = "schema.validation.action", ViolationAction::Reject,
+        ViolationAction::Reject, ViolationAction::Count;
+    /// Checks values against the subject TOPIC-value: their schema id, also their full payload, or
+    /// plain JSON without an id.
+    schema_value_validation: SchemaValidation = "schema.value.validation", SchemaValidation::None,
+        SchemaValidation::None, SchemaValidation::Json;
+    /// The version of the JSON Schema for schema.value.validation=json. Below 1, it is the latest.
+    schema_value_version: i64 = "schema.value.version", -1, -1, i64::from(i32::MAX);
     /// The size at which a new segment is started.
     segment_bytes: u64 = "segment.bytes", 1024 * 1024 * 1024, MIN_SEGMENT_BYTES, MAX_SEGMENT_BYTES;
     /// The age at which a new segment is started.

@@ -76,6 +76,35 @@ pub enum Durability {
 
 words!(Durability, "disk or memory", Disk = "disk", Memory = "memory");
 
+/// How keys or values are checked against the schema registry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum SchemaValidation {
+    None,
+    Id,
+    Full,
+    Json,
+}
+
+words!(
+    SchemaValidation,
+    "none, id, full or json",
+    None = "none",
+    Id = "id",
+    Full = "full",
+    Json = "json"
+);
+
+/// What happens to a batch that violates a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ViolationAction {
+    Reject,
+    Count,
+}
+
+words!(ViolationAction, "reject or count", Reject = "reject", Count = "count");
+
 /// The clock that sets the timestamps of a topic's records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Hash, Serialize, Deserialize)]
 pub enum TimestampType {

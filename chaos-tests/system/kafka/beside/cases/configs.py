@@ -128,8 +128,8 @@ def set_and_delete_kafka_defaults(peer: Peer, version: int) -> None:
     resource = {"ResourceType": TOPIC, "ResourceName": topic}
     describe = {"Resources": [resource | {"ConfigurationKeys": None}]}
     described = peer.quietly("DescribeConfigs", HIGHEST, **describe)["Results"][0]["Configs"]
-    own = ("deletion.protection", "durability", "key.expiry.enable", "key.index", "key.partitioner")
-    defaults = {one["Name"]: one["Value"] for one in described if one["Name"] not in own}
+    own = ("deletion.protection", "durability", "key.", "schema.")
+    defaults = {one["Name"]: one["Value"] for one in described if not one["Name"].startswith(own)}
 
     def change(step: str, operation: int) -> None:
         configs = [

@@ -78,7 +78,11 @@ impl Operation for PutKey {
             ..Default::default()
         };
         let (error, id) = match (call.run(Append { request, discarded: None }).await, id) {
-            (Err(error), Some(id)) if matches!(error.conflict(), Some(Conflict::Key { .. })) => {
+            // The topic's schema may have changed since an earlier attempt.
+            (Err(error), Some(id))
+                if matches!(error.conflict(), Some(Conflict::Key { .. }))
+                    || error.reason == ErrorReason::InvalidRecord =>
+            {
                 (error, id)
             }
             (result, _) => return result,
@@ -109,7 +113,7 @@ impl Operation for PutKey {
                     topic_id: page.topic_id,
                 })
             }
-            _ if !is_complete => {
+            _ if !is_complete && error.conflict().is_some() => {
                 let message = format!(
                     "{} by this attempt, but an earlier one may have been written and deleted",
                     error.message

@@ -669,3 +669,39 @@ class ClientRejection(_message.Message):
     count: int
     last_at_ms: int
     def __init__(self, reason: _Optional[str] = ..., message: _Optional[str] = ..., remedy: _Optional[str] = ..., count: _Optional[int] = ..., last_at_ms: _Optional[int] = ...) -> None: ...
+
+class CallRegistryRequest(_message.Message):
+    __slots__ = ("method", "path", "body")
+    METHOD_FIELD_NUMBER: _ClassVar[int]
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    BODY_FIELD_NUMBER: _ClassVar[int]
+    method: str
+    path: str
+    body: str
+    def __init__(self, method: _Optional[str] = ..., path: _Optional[str] = ..., body: _Optional[str] = ...) -> None: ...
+
+class CallRegistryResponse(_message.Message):
+    __slots__ = ("header", "status", "body")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    BODY_FIELD_NUMBER: _ClassVar[int]
+    header: _types_pb2.ResponseHeader
+    status: int
+    body: str
+    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., status: _Optional[int] = ..., body: _Optional[str] = ...) -> None: ...
+
+class ReadRegistryRequest(_message.Message):
+    __slots__ = ("path",)
+    PATH_FIELD_NUMBER: _ClassVar[int]
+    path: str
+    def __init__(self, path: _Optional[str] = ...) -> None: ...
+
+class ReadRegistryResponse(_message.Message):
+    __slots__ = ("header", "status", "body")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    BODY_FIELD_NUMBER: _ClassVar[int]
+    header: _types_pb2.ResponseHeader
+    status: int
+    body: str
+    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., status: _Optional[int] = ..., body: _Optional[str] = ...) -> None: ...
