@@ -13,6 +13,7 @@ const PAGES = {
   cluster,
   topics,
   groups,
+  schemas: lazy("./subjects.js", "subjects"),
   queues: lazy("./queues.js", "queues"),
   mirrors: lazy("./mirrors.js", "mirrors"),
   autopilot: lazy("./autopilot.js", "autopilot"),
@@ -27,6 +28,7 @@ const WITHIN = {
   nodes: lazy("./node.js", "node"),
   topics: topic,
   groups: group,
+  schemas: lazy("./subjects.js", "subject"),
   queues: lazy("./queues.js", "queue"),
   mirrors: lazy("./mirrors.js", "mirror"),
   runbooks: lazy("./runbook.js", "runbook"),
@@ -37,6 +39,7 @@ const TITLES = {
   topics: "Topics",
   groups: "Consumer groups",
   queues: "Queues",
+  schemas: "Schemas",
   mirrors: "Mirrors",
   access: "Access",
   audit: "Audit log",
@@ -68,7 +71,6 @@ export class Page {
     this.query = query;
     this.signal = this.ended.signal;
     this.mayWrite = !settings.read_only;
-    this.hasSchemas = settings.schemas;
   }
 
   get seesCluster() {

@@ -42,7 +42,6 @@ export class KeyLookup {
     if (key === undefined) return;
     if (!FORMATS.some(([name]) => name === format)) throw new Error(`Invalid key format "${format}".`);
     this.next = { key: format === "hex" ? parseHex(key, "key") : new TextEncoder().encode(key) };
-    await this.list.loadDecoder();
     await this.loadMore();
   }
 

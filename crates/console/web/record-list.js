@@ -2,6 +2,7 @@
 
 import { download } from "./export.js";
 import { timeZone } from "./parse.js";
+import { decode, decoded } from "./schemas.js";
 import { brief, count, hex, number, shown, size, text, time, visible } from "./text.js";
 import { button, h } from "./ui.js";
 import { draft } from "./write.js";
@@ -42,10 +43,6 @@ export class RecordList {
     this.linksKeys = linksKeys;
   }
 
-  async loadDecoder() {
-    if (this.page.hasSchemas) this.schemas = await import("./schemas.js");
-  }
-
   /**
    * @param {string} status
    * @param {StoredRecord[]} records
@@ -57,7 +54,7 @@ export class RecordList {
 
   /** @param {StoredRecord[]} records */
   view(records) {
-    this.schemas?.decode(this.topic, records, () => this.page.draw());
+    decode(this.topic, records, () => this.page.draw());
     return [
       h("div", { class: "titles", hidden: !records.length }, TITLES.map((one) => h("span", {}, one))),
       h("div", { class: "records" }, records.map((record) => this.record(record))),
@@ -69,7 +66,7 @@ export class RecordList {
    * @param {Uint8Array} [bytes]
    */
   json(bytes) {
-    const json = bytes && this.schemas?.decoded.get(bytes)?.json;
+    const json = bytes && decoded.get(bytes)?.json;
     return json ? new TextEncoder().encode(json) : undefined;
   }
 
@@ -140,7 +137,7 @@ export class RecordList {
    */
   part(name, bytes, id) {
     if (!bytes) return h("p", {}, `${name}: null`);
-    const [json, error] = [this.json(bytes), this.schemas?.decoded.get(bytes)?.error];
+    const [json, error] = [this.json(bytes), decoded.get(bytes)?.error];
     const { kind, whole } = shown(json ?? bytes, 1 << 20);
     const isCut = whole.length > LONG && !this.whole.has(id);
     const all = () => {

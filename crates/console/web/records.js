@@ -82,7 +82,6 @@ export class Records {
     const when = from === "time" ? parseTime(at, Date.now()) : null;
     const offset = from === "offset" ? parseInteger(at, "offset") : null;
     if (when !== null) this.origin = `Starting at ${time(when)} (${timeZone()}).`;
-    await this.list.loadDecoder();
     this.skipped = chosen.filter((one) => this.leaderless.has(one));
     const available = chosen.filter((one) => !this.leaderless.has(one));
     if (!available.length) return this.page.draw();

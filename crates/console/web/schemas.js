@@ -1,4 +1,4 @@
-// Decodes keys and values through the node, which calls the schema registry. Loaded only if there is one.
+// Decodes keys and values through the node, which calls the schema registry.
 
 import { session } from "./call.js";
 import { text } from "./text.js";

@@ -130,6 +130,7 @@ const PARTS = [
   ["write", "Produce"],
   ["partitions", "Partitions"],
   ["groups", "Consumers"],
+  ["schemas", "Schemas"],
   ["options", "Configuration"],
 ];
 
@@ -158,6 +159,7 @@ export async function topic(page, name, part = "") {
   }
   if (part === "partitions") return placement(page, name, show, isIndexed);
   if (part === "groups") return groups(page, { topic: name, show });
+  if (part === "schemas") return (await import("./subjects.js")).topicSchemas(page, name, show);
   if (part === "options") return options(page, name, answer, show);
   const [{ Records }, { RecordList }] = await Promise.all([import("./records.js"), import("./record-list.js")]);
   cacheLeaders(answer.topic);
