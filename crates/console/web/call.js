@@ -19,7 +19,7 @@ const TRIES = 8;
 const PAUSE_MS = 250;
 
 /** Calls that change nothing can be repeated whatever became of the first one. */
-const READING = /^(CallRegistry|Check|Describe|Fetch|Find|Get|List|Read|Search)/;
+const READING = /^(Check|Describe|Fetch|Find|Get|List|Read|Search)/;
 
 /** Who leads what: a partition, or a group. */
 const leaders = new Map();

@@ -6,7 +6,7 @@
 
 export const services = {
   AccessService: "AlterUser DeleteUser ListUsers AlterAcls ListAcls CheckAccess",
-  ClusterService: "GetClusterInfo GetClusterHealth CheckRestart DrainNode ListClients DescribeAutopilot AlterAutopilot StartMoves DescribeConfig AlterConfig",
+  ClusterService: "GetClusterInfo GetClusterHealth CheckRestart DrainNode ListClients ReadRegistry DescribeAutopilot AlterAutopilot StartMoves DescribeConfig AlterConfig",
   GroupService: "CommitOffsets ListGroups DescribeGroup DescribeLag DeleteGroup",
   KeyService: "ReadKey",
   LogService: "Produce Fetch Search ListOffsets DescribeLogs",
@@ -147,6 +147,8 @@ export const messages = {
   Push: "url:1?s secrets:2*s paused:3?b max_concurrency:4?u ca:5?s headers:6?s",
   ReadKeyRequest: "topic:1s topic_id:2y key:3y oldest_first:4b from_offset:5?U max_records:6u any_node:7b",
   ReadKeyResponse: "header:1ResponseHeader topic_id:2y partition:3u version:4?U records:5*ConsumedRecord next_offset:6?U throttle_ms:7u cleaned_offset:8U",
+  ReadRegistryRequest: "path:1s",
+  ReadRegistryResponse: "header:1ResponseHeader status:2u body:3s",
   Reassignment: "topic:1s partition:2u from:3*U to:4*U isr:5*U leader_id:6?U progress:7*ReplicaProgress limit_bytes_per_second:8?U",
   Rebalance: "without:1*U",
   Record: "key:1?y value:2?y headers:3*Header timestamp_ms:4?I",

@@ -31,7 +31,7 @@ const REFERENCE_COLUMNS = [
  * @param {unknown} [fallback] The result if the subject does not exist.
  */
 async function get(page, path, fallback) {
-  const { status, body } = await call("CallRegistry", { method: "GET", path }, { signal: page.signal });
+  const { status, body } = await call("ReadRegistry", { path }, { signal: page.signal });
   const response = JSON.parse(body);
   if (status === 200) return response;
   if (fallback && response.error_code === SUBJECT_NOT_FOUND) return fallback;
