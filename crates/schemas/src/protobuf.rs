@@ -10,7 +10,11 @@ mod linker;
 mod normalization;
 mod parser;
 mod printer;
+#[cfg(test)]
+mod record_tests;
 mod records;
+#[cfg(test)]
+mod schema_tests;
 mod syntax;
 mod types;
 mod validation;
@@ -22,7 +26,6 @@ use base64::engine::general_purpose::STANDARD;
 use compiler::Target;
 use indexes::MessageIndexes;
 use linker::FileSet;
-use prost_reflect::prost_types::FileDescriptorProto;
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 use std::sync::OnceLock;
 use types::Types;
@@ -32,7 +35,6 @@ pub(crate) struct ProtobufSchema {
     files: FileSet,
     types: Types,
     indexes: MessageIndexes,
-    descriptor: Box<FileDescriptorProto>,
     /// Only JSON needs the pool, which rejects some schemas that Confluent stores.
     pool: OnceLock<anyhow::Result<DescriptorPool>>,
     reference_bytes: usize,
@@ -53,7 +55,6 @@ impl ProtobufSchema {
         let types = Types::new(&files);
         Ok(Self {
             canonical: printer::print(&file),
-            descriptor: Box::new(compiler::compile(&files.root, Target::Client)?),
             indexes: MessageIndexes::new(&types),
             pool: OnceLock::new(),
             reference_bytes: references.iter().map(|(path, text)| path.len() + text.len()).sum(),
@@ -66,6 +67,10 @@ impl ProtobufSchema {
     pub(crate) fn check(&self, normalize: bool) -> anyhow::Result<()> {
         if let Some(name) = &self.files.root.undefined_type {
             bail!("the type {name} is not defined; declare it, or add a reference to its file");
+        }
+        // Confluent's Java client can use a package with hyphens, although no compiler accepts it.
+        if !self.types.package.contains('-') {
+            compiler::compile(&self.files.root, Target::Client)?;
         }
         if normalize {
             parser::parse(&self.normalized()).context("the schema cannot be normalized")?;
@@ -84,9 +89,10 @@ impl ProtobufSchema {
         printer::print(&normalization::normalize(self.files.root.file.clone(), &self.types))
     }
 
-    /// Returns the file descriptor in base64.
+    /// Returns the file descriptor in base64, or the text if it does not compile.
     pub(crate) fn serialized(&self) -> String {
-        STANDARD.encode(compiler::serialize((*self.descriptor).clone(), &self.files, &self.types))
+        compiler::serialize(&self.files, &self.types)
+            .map_or_else(|_| self.canonical(), |it| STANDARD.encode(it))
     }
 
     pub(crate) fn incompatibilities(&self, writer: &Self) -> Vec<Incompatibility> {

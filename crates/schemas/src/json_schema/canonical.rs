@@ -19,6 +19,9 @@ fn write_value(value: Json, order: KeyOrder, out: &mut String) {
     let separator = |index| if index == 0 { "" } else { "," };
     match value.kind() {
         Kind::Null | Kind::Boolean => out.push_str(value.text()),
+        Kind::Number if value.text().bytes().all(|byte| byte.is_ascii_digit()) => {
+            out.push_str(value.text())
+        }
         Kind::Number => out.push_str(&number(value.text())),
         Kind::String => write_string(value.text(), out),
         Kind::Array => {

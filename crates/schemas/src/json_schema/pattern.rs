@@ -1,7 +1,7 @@
 //! Regular expressions with bounded memory and metered matching.
 //!
 //! A search with the `regex` crate can take time proportional to the pattern times the text, cannot
-//! be interrupted, and keeps caches for each thread. This module uses that crate's automata instead.
+//! be interrupted, and keeps caches for each thread. This module uses its automata directly.
 
 use regex_automata::dfa::onepass::DFA;
 use regex_automata::nfa::thompson::{NFA, State, WhichCaptures};
@@ -46,7 +46,9 @@ impl Patterns {
         let Some(limit) = MAX_COST.checked_sub(self.cost) else {
             return Pattern::Unusable(TOO_LARGE);
         };
-        let Ok(parsed) = regex_syntax::parse(&source) else {
+        // With `crlf`, a dot matches neither kind of line break.
+        let Ok(parsed) = regex_syntax::ParserBuilder::new().crlf(true).build().parse(&source)
+        else {
             return Pattern::Unusable(UNSUPPORTED);
         };
         let config =
@@ -66,7 +68,7 @@ impl Patterns {
     }
 }
 
-/// The parser expands Unicode classes and folds their case before any size limit applies.
+/// Charged in advance: the parser expands classes and folds case before any size limit applies.
 fn expansion_cost(source: &str) -> usize {
     let unicode_classes = source.matches("\\p").count() + source.matches("\\P").count();
     let ignores_case = source
@@ -74,7 +76,7 @@ fn expansion_cost(source: &str) -> usize {
         .skip(1)
         .any(|flags| flags.chars().take_while(char::is_ascii_alphabetic).any(|flag| flag == 'i'));
     let folded = if ignores_case { unicode_classes + source.matches('[').count() } else { 0 };
-    source.len() + unicode_classes * 8 * 1024 + folded * 128 * 1024
+    4096 + 32 * source.len() + unicode_classes * 8 * 1024 + folded * 128 * 1024
 }
 
 pub(super) enum Pattern {
@@ -155,19 +157,18 @@ impl Matcher {
 
 /// Whether a pattern is invalid in every dialect, as opposed to unsupported here.
 pub(super) fn is_malformed(source: &str) -> bool {
-    source.len() <= MAX_SOURCE_BYTES
-        && Parser::new().parse(&translate(source)).is_err_and(|error| {
-            matches!(
-                error.kind(),
-                ErrorKind::ClassUnclosed
-                    | ErrorKind::ClassRangeInvalid
-                    | ErrorKind::GroupUnclosed
-                    | ErrorKind::GroupUnopened
-                    | ErrorKind::EscapeUnexpectedEof
-                    | ErrorKind::RepetitionMissing
-                    | ErrorKind::RepetitionCountInvalid
-            )
-        })
+    Parser::new().parse(&translate(source)).is_err_and(|error| {
+        matches!(
+            error.kind(),
+            ErrorKind::ClassUnclosed
+                | ErrorKind::ClassRangeInvalid
+                | ErrorKind::GroupUnclosed
+                | ErrorKind::GroupUnopened
+                | ErrorKind::EscapeUnexpectedEof
+                | ErrorKind::RepetitionMissing
+                | ErrorKind::RepetitionCountInvalid
+        )
+    })
 }
 
 /// Converts ECMA-262 syntax to Rust's, in which `\d`, `\w` and `\b` are not limited to ASCII, and
@@ -206,7 +207,6 @@ fn translate(source: &str) -> String {
                 in_class = character == '[';
                 out.push(character);
             }
-            '.' if !in_class && !source.starts_with("(?s") => out += r"[^\n\r\u2028\u2029]",
             _ => out.push(character),
         }
     }

@@ -3,23 +3,28 @@
 //! Verdicts depend on how keywords are grouped. The grouping here gives those of Confluent's
 //! registry, which differ between the drafts before 2019-09 and the modern ones.
 
+mod keywords;
+
 use super::canonical::{self, KeyOrder};
 use super::document::{Json, Kind};
+use super::pattern;
 use super::resolver::Resolver;
 use super::shape::{Combination, Combinator, Constraints, Form, Shape, Shapes};
-use super::syntax::{self, Draft, constrained_kind};
+use super::syntax::{self, Draft};
 use anyhow::{Context as _, ensure};
+use keywords::{Keyword, adjust_modern_keywords, annotate, detach, group, has_effect};
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-/// Every shape is charged its source text, including that of its subschemas, and a fixed amount.
+/// Every shape is charged its text and tokens, including those of its subschemas.
 const MAX_COST: usize = 48 * 1024 * 1024;
 const SHAPE_COST: usize = 256;
+/// Parsing patterns is slow, so the syntax of further ones is not checked.
+const MAX_CHECKED_PATTERN_BYTES: usize = 64 * 1024;
 const MAX_REF_CHAIN: usize = 256;
 
-type Keyword<'a> = (&'a str, Json<'a>);
-
 pub(super) fn load(resolver: &Resolver) -> anyhow::Result<Shapes> {
-    let mut loader = Loader { resolver, queue: Vec::new(), indexes: HashMap::new(), cost: 0 };
+    let mut loader =
+        Loader { resolver, queue: Vec::new(), indexes: HashMap::new(), cost: 0, pattern_bytes: 0 };
     let root = loader.shape(resolver.root)?;
     let mut targets = Vec::new();
     while let Some(&schema) = loader.queue.get(targets.len()) {
@@ -47,6 +52,7 @@ struct Loader<'a> {
     queue: Vec<Json<'a>>,
     indexes: HashMap<usize, usize>,
     cost: usize,
+    pattern_bytes: usize,
 }
 
 impl<'a> Loader<'a> {
@@ -59,14 +65,14 @@ impl<'a> Loader<'a> {
         }
     }
 
-    fn charge(&mut self, bytes: usize) -> anyhow::Result<()> {
-        self.cost += SHAPE_COST + bytes;
+    fn charge(&mut self, schema: Json) -> anyhow::Result<()> {
+        self.cost += SHAPE_COST + schema.text().len() + 4 * schema.size();
         ensure!(self.cost <= MAX_COST, "the schema is too complex");
         Ok(())
     }
 
     fn shape(&mut self, schema: Json<'a>) -> anyhow::Result<Shape> {
-        self.charge(schema.text().len())?;
+        self.charge(schema)?;
         let draft = self.draft(schema);
         syntax::check(schema, draft).with_context(|| self.resolver.locate(schema))?;
         if schema.kind() == Kind::Boolean {
@@ -84,6 +90,9 @@ impl<'a> Loader<'a> {
             _ => combine(Combinator::All, parts, true).into(),
         };
         annotate(&mut shape, schema, draft);
+        if let Form::Typed(kind, constraints) = &mut shape.form {
+            adjust_modern_keywords(constraints, *kind, schema, draft);
+        }
         Ok(shape)
     }
 
@@ -164,7 +173,7 @@ impl<'a> Loader<'a> {
         if let Some(&(_, types)) = keywords.iter().find(|(keyword, _)| *keyword == "type") {
             let is_list = types.kind() == Kind::Array;
             let detached = if is_list && draft.is_modern() {
-                detach(&mut keywords, types)
+                detach(&mut keywords, schema, types)
             } else {
                 Vec::new()
             };
@@ -196,13 +205,17 @@ impl<'a> Loader<'a> {
         name: Option<&str>,
         keywords: &[Keyword<'a>],
     ) -> anyhow::Result<Shape> {
-        self.charge(schema.text().len())?;
+        self.charge(schema)?;
         let draft = self.draft(schema);
         let mut constraints = Constraints::default();
         constraints.scalars.extend(name.map(|name| ("type".into(), name.into())));
         for keyword in keywords.iter().filter(|(keyword, _)| group(keyword, draft) == Some(kind)) {
             self.constrain(&mut constraints, schema, *keyword)?;
         }
+        // `additionalItems: false` closes only tuples.
+        constraints
+            .additional
+            .take_if(|rest| constraints.items.is_some() && rest.form == Form::Never);
         Ok(Form::Typed(kind, Box::new(constraints)).into())
     }
 
@@ -216,7 +229,14 @@ impl<'a> Loader<'a> {
         let has_tuple = || schema.get("prefixItems").is_some_and(|tuple| tuple.size() > 1);
         match keyword {
             "properties" => out.properties.extend(self.named_shapes(value)?),
-            "patternProperties" => out.patterns = self.named_shapes(value)?,
+            "patternProperties" => {
+                value.members().try_for_each(|(source, _)| self.check_pattern(schema, source))?;
+                out.patterns = self.named_shapes(value)?;
+            }
+            "pattern" => {
+                self.check_pattern(schema, value.text())?;
+                out.scalars.insert(keyword.into(), value.text().into());
+            }
             "dependentSchemas" => out.dependent_schemas.extend(self.named_shapes(value)?),
             "required" => out.required = names(value),
             "dependencies" | "dependentRequired" => {
@@ -258,6 +278,16 @@ impl<'a> Loader<'a> {
         Ok(())
     }
 
+    fn check_pattern(&mut self, schema: Json, source: &str) -> anyhow::Result<()> {
+        self.pattern_bytes += source.len();
+        ensure!(
+            self.pattern_bytes > MAX_CHECKED_PATTERN_BYTES || !pattern::is_malformed(source),
+            "{}: the pattern {source:.200} is not a regular expression",
+            self.resolver.locate(schema)
+        );
+        Ok(())
+    }
+
     fn named_shapes(&mut self, object: Json<'a>) -> anyhow::Result<Vec<(String, Shape)>> {
         object.members().map(|(name, schema)| Ok((name.into(), self.shape(schema)?))).collect()
     }
@@ -278,67 +308,4 @@ fn combine(combinator: Combinator, mut members: Vec<Shape>, implicit: bool) -> F
         members.iter().map(|member| seen.insert(member)).collect::<Vec<_>>().into_iter();
     members.retain(|_| first.next() == Some(true));
     Form::Combined(Combination { combinator, members, single, implicit })
-}
-
-/// The kind of typed shape that a keyword belongs to.
-fn group(keyword: &str, draft: Draft) -> Option<Kind> {
-    constrained_kind(keyword).filter(|_| keyword != "format" || !draft.is_modern())
-}
-
-fn is_structural(keyword: &str) -> bool {
-    matches!(
-        keyword,
-        "type" | "$ref" | "const" | "enum" | "not" | "allOf" | "anyOf" | "oneOf" | "if"
-    ) || constrained_kind(keyword).is_some()
-}
-
-fn has_effect((keyword, value): Keyword, draft: Draft) -> bool {
-    match keyword {
-        "properties" | "patternProperties" => !draft.is_modern() || value.size() > 1,
-        "readOnly" | "writeOnly" => value.is_true(),
-        _ => is_structural(keyword),
-    }
-}
-
-/// Removes and returns the keywords that do not apply to the members of a list of types in modern
-/// drafts. Only an unbroken run of keywords for those types does, of a single kind before `type`.
-fn detach<'a>(keywords: &mut Vec<Keyword<'a>>, types: Json) -> Vec<Keyword<'a>> {
-    const LAST: [&str; 4] =
-        ["properties", "patternProperties", "unevaluatedItems", "unevaluatedProperties"];
-    keywords.sort_by_key(|(keyword, _)| LAST.iter().position(|last| last == keyword));
-    let kinds: Vec<_> = keywords.iter().map(|(keyword, _)| group(keyword, Draft::V2020)).collect();
-    let listed = |kind: &&Option<Kind>| {
-        syntax::type_names(types).any(|name| Kind::from_type(name) == **kind)
-    };
-    let before = kinds.iter().take_while(|kind| listed(kind) && **kind == kinds[0]).count();
-    let run = match keywords.get(before) {
-        Some(("type", _)) => before + 1 + kinds[before + 1..].iter().take_while(listed).count(),
-        _ => 0,
-    };
-    keywords.split_off(run)
-}
-
-fn annotate(shape: &mut Shape, schema: Json, draft: Draft) {
-    let is_ref = matches!(shape.form, Form::Ref(_));
-    for (keyword, value) in schema.members() {
-        match keyword {
-            "default" if is_ref || (draft.is_modern() && value.kind() == Kind::Null) => continue,
-            "default" => shape.has_default = true,
-            "connect.type" => shape.connect_bytes = value.text() == "bytes",
-            "title" | "description" => {}
-            _ if draft.is_modern() && is_standard(keyword) => continue,
-            _ if !is_ref && is_structural(keyword) && draft.get(schema, keyword).is_some() => {
-                continue;
-            }
-            _ => {}
-        }
-        shape.annotations.insert(keyword.into(), print(value));
-    }
-}
-
-fn is_standard(keyword: &str) -> bool {
-    matches!(
-        keyword,
-        "$schema" | "$id" | "$anchor" | "$dynamicAnchor" | "$dynamicRef" | "then" | "else"
-    ) || matches!(keyword, "readOnly" | "writeOnly" | "deprecated" | "minContains" | "maxContains")
 }

@@ -2,7 +2,6 @@
 
 use super::decimal::Decimal;
 use super::document::{Json, Kind};
-use super::pattern;
 use anyhow::ensure;
 
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
@@ -31,7 +30,7 @@ impl Draft {
     }
 
     /// Whether the keyword belongs only to other drafts.
-    fn lacks(self, keyword: &str) -> bool {
+    pub(super) fn lacks(self, keyword: &str) -> bool {
         match keyword {
             "id" => self > Self::V4,
             "$id" | "const" | "contains" | "propertyNames" => self < Self::V6,
@@ -96,9 +95,9 @@ pub(super) fn check(schema: Json, draft: Draft) -> anyhow::Result<()> {
         let is = |kind| value.kind() == kind;
         let number = is(Kind::Number).then(|| Decimal::parse(value.text()));
         let (valid, expected) = match keyword {
-            "$ref" | "$dynamicRef" | "$id" | "id" | "title" | "description" | "format" => {
-                (is(Kind::String), "a string")
-            }
+            "$id" if draft.is_modern() => continue,
+            "$ref" | "$dynamicRef" | "$id" | "id" | "title" | "description" | "format"
+            | "pattern" => (is(Kind::String), "a string"),
             "uniqueItems" | "readOnly" | "writeOnly" | "deprecated" => {
                 (is(Kind::Boolean), "a boolean")
             }
@@ -118,7 +117,9 @@ pub(super) fn check(schema: Json, draft: Draft) -> anyhow::Result<()> {
             "items" if draft == Draft::V2020 => {
                 (!is(Kind::Array), "one schema; use prefixItems for a tuple")
             }
-            "properties" | "dependentSchemas" | "$defs" => (is(Kind::Object), "an object"),
+            "properties" | "dependentSchemas" | "patternProperties" | "$defs" => {
+                (is(Kind::Object), "an object")
+            }
             "required" => (strings(value), "an array of strings"),
             "dependencies" | "dependentRequired" => {
                 let is_schema =
@@ -126,13 +127,6 @@ pub(super) fn check(schema: Json, draft: Draft) -> anyhow::Result<()> {
                 let valid = value.members().all(|(_, entry)| strings(entry) || is_schema(entry));
                 (is(Kind::Object) && valid, "an object with arrays of strings")
             }
-            "pattern" => {
-                (is(Kind::String) && !pattern::is_malformed(value.text()), "a regular expression")
-            }
-            "patternProperties" => (
-                is(Kind::Object) && !value.members().any(|(key, _)| pattern::is_malformed(key)),
-                "an object whose keys are regular expressions",
-            ),
             "type" => (
                 (is(Kind::String) || strings(value))
                     && type_names(value).all(|name| Kind::from_type(name).is_some()),

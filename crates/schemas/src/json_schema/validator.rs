@@ -225,7 +225,7 @@ impl<'a> Validator<'a> {
                 (candidates, candidate) = (candidates + 1, self.failure);
             }
         }
-        // If only one alternative has the right type, as in a nullable field, its failure says more.
+        // If one alternative has the right type, as in a nullable field, report its failure.
         if !matched && candidates == 1 {
             self.failure = candidate;
             return Err(Stop::Invalid);

@@ -20,9 +20,13 @@ pub(super) const BUILT_IN: &[(&str, &str)] = &[
         message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }",
     ),
     // Some clients use this path.
-("confluent/types/decimal.proto", "import public 'confluent/type/decimal.proto';"),
-("confluent/type/variant.proto", "package confluent.type; message Variant { bytes metadata = 1; bytes value = 2; }"),
-("google/type/date.proto",
+    ("confluent/types/decimal.proto", "import public 'confluent/type/decimal.proto';"),
+    (
+        "confluent/type/variant.proto",
+        "package confluent.type; message Variant { bytes metadata = 1; bytes value = 2; }",
+    ),
+    (
+        "google/type/date.proto",
         "package google.type; message Date { int32 year = 1; int32 month = 2; int32 day = 3; }",
     ),
     (

@@ -5,7 +5,7 @@
 
 use super::linker::{FileSet, LinkedFile};
 use super::printer;
-use super::syntax::{File, ImportKind, Kind, Label, Node, Setting, Value};
+use super::syntax::{File, ImportKind, Kind, Label, Node, Range, Setting, Value};
 use super::types::{Type, Types};
 use anyhow::{Result, anyhow};
 use prost::Message as _;
@@ -52,6 +52,12 @@ fn lower(node: &mut Node, scope: &str, is_proto3: bool, target: Target) {
         Kind::Reserved(_) | Kind::Service => target == Target::Client,
         _ => true,
     });
+    // `protox` does not accept options after a single number.
+    if let Kind::Extensions(ranges) = &mut node.kind
+        && let Some(Range::Numbers(start, end)) = ranges.last_mut()
+    {
+        end.get_or_insert(*start);
+    }
     // Normalization sorts negative constants first, but proto3 must start with zero.
     if is_proto3
         && let Some(zero) = node.children.iter().position(|it| it.kind == Kind::Constant(0))
@@ -122,8 +128,9 @@ pub(super) fn extended_file_type(files: &FileSet) -> Result<Option<MessageDescri
     Ok(file_type.filter(|it| it.parent_file().name() == "google/protobuf/descriptor.proto"))
 }
 
-/// Completes and encodes the schema's descriptor, which was compiled for [`Target::Client`].
-pub(super) fn serialize(mut proto: FileDescriptorProto, files: &FileSet, types: &Types) -> Vec<u8> {
+/// Returns the schema's encoded descriptor.
+pub(super) fn serialize(files: &FileSet, types: &Types) -> Result<Vec<u8>> {
+    let mut proto = compile(&files.root, Target::Client)?;
     // Confluent's registry uses the same name.
     proto.name = Some("default".to_owned());
     for ((kind, path), index) in files.root.imports.iter().zip(0..) {
@@ -135,7 +142,7 @@ pub(super) fn serialize(mut proto: FileDescriptorProto, files: &FileSet, types: 
     let extended = extended.and_then(|it| DynamicMessage::decode(it, &*proto.encode_to_vec()).ok());
     let mut file = extended.unwrap_or_else(|| proto.transcode_to_dynamic());
     complete(&mut file, &files.root.file.package.inner_scope(""), types);
-    file.encode_to_vec()
+    Ok(file.encode_to_vec())
 }
 
 /// Interprets options, and adds what `protox` leaves to a descriptor pool.

@@ -18,6 +18,7 @@ use std::sync::LazyLock;
 const ROOT: &str = "ottla-root-schema.proto";
 const MAX_REFERENCES: usize = 1000;
 const MAX_ELEMENTS: usize = 100_000;
+const MAX_TOTAL_NAME_BYTES: usize = 16 * 1024 * 1024;
 /// `prost-reflect` searches extensions and their ranges linearly.
 const MAX_EXTENSIONS: usize = 2000;
 /// Resolving a name takes one lookup for each part of its scope.
@@ -58,7 +59,7 @@ pub(super) struct FileSet {
     pub(super) root: LinkedFile,
     /// The number of declarations, options and option values.
     pub(super) elements: usize,
-    /// The total length of the qualified names.
+    /// The total length of the qualified names that were declared or looked up.
     pub(super) name_bytes: usize,
 }
 
@@ -114,11 +115,18 @@ impl<'a> Symbols<'a> {
         }
     }
 
-    /// Searches from the innermost scope outwards.
-    fn find(&self, namespace: Namespace, scope: &str, name: &str) -> Option<(String, &'a str)> {
+    /// Searches from the innermost scope outwards, and adds the names that it tries to `bytes`.
+    fn find(
+        &self,
+        namespace: Namespace,
+        scope: &str,
+        name: &str,
+        bytes: &mut usize,
+    ) -> Option<(String, &'a str)> {
         let (mut scope, name) = name.strip_prefix('.').map_or((scope, name), |name| ("", name));
         loop {
             let key = (namespace, [scope, name].join("."));
+            *bytes += key.1.len();
             if let Some(path) = self.0.get(&key) {
                 return Some((key.1, path));
             }
@@ -191,6 +199,10 @@ impl<'a> Linker<'a> {
         self.symbols.declare(&file.package, "", path);
         let mut usage = Usage::default();
         self.qualify(&mut file.package, "", &mut usage);
+        ensure!(
+            self.name_bytes <= MAX_TOTAL_NAME_BYTES,
+            "the qualified names exceed {MAX_TOTAL_NAME_BYTES} bytes in total"
+        );
         let Usage { paths, has_extensions, undefined_type } = usage;
         for used in paths.into_iter().filter(|it| *it != path) {
             let Some(position) = self.load(used)? else { continue };
@@ -217,15 +229,16 @@ impl<'a> Linker<'a> {
         let name_bytes = scope.len() + 1 + node.name.len();
         let is_type = matches!(node.kind, Kind::Message | Kind::Enum);
         ensure!(!is_type || name_bytes <= MAX_NAME_BYTES, "a name exceeds {MAX_NAME_BYTES} bytes");
-        self.name_bytes += name_bytes;
         self.elements +=
             node.options.iter().map(|it| it.path.len() - 1 + count(&it.value)).sum::<usize>();
-        self.elements += match &node.kind {
+        let declarations = match &node.kind {
             Kind::Reserved(ranges) => ranges.len(),
             // A map also declares a message with two fields.
             Kind::Field(field) if field.key.is_some() => 4,
             _ => 1,
         };
+        self.elements += declarations;
+        self.name_bytes += declarations * name_bytes;
         self.extensions += match &node.kind {
             Kind::Extensions(ranges) => ranges.len(),
             Kind::Extend => node.children.len(),
@@ -282,10 +295,14 @@ impl<'a> Linker<'a> {
         name: &str,
         usage: &mut Usage<'a>,
     ) -> Option<String> {
-        let found = self.symbols.find(namespace, scope, name);
-        let (name, path) = found.or_else(|| BUILT_IN_SYMBOLS.find(namespace, scope, name))?;
+        // The caller reports the exceeded limit.
+        if self.name_bytes > MAX_TOTAL_NAME_BYTES {
+            return None;
+        }
+        let found = self.symbols.find(namespace, scope, name, &mut self.name_bytes);
+        let (name, path) = found
+            .or_else(|| BUILT_IN_SYMBOLS.find(namespace, scope, name, &mut self.name_bytes))?;
         usage.paths.insert(path);
-        self.name_bytes += name.len();
         Some(name)
     }
 }

@@ -1,5 +1,5 @@
-//! Parses text into a syntax tree of limited depth. `protox` recurses without a limit, so it only
-//! receives text that was printed from such a tree.
+//! Parses text into a syntax tree of limited depth. `protox` only receives text that was printed
+//! from such a tree: its own parser discards the spelling of options and does not limit their depth.
 
 use super::lexer::Lexer;
 use super::syntax::{
@@ -7,7 +7,7 @@ use super::syntax::{
     Setting, Value, is_map_key,
 };
 use anyhow::{Context as _, Result, bail, ensure};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 /// Each range of an `extensions` statement gets a copy of the statement's options.
 const MAX_RANGES_WITH_OPTIONS: usize = 8;
@@ -46,6 +46,12 @@ fn file(lexer: &mut Lexer) -> Result<File> {
             statement(lexer, &mut file.package, 0)?;
         }
     }
+    let mut names = HashSet::new();
+    for node in
+        file.package.children.iter().filter(|it| matches!(it.kind, Kind::Message | Kind::Enum))
+    {
+        ensure!(names.insert(&node.name), "the type {} is declared twice", node.name);
+    }
     Ok(file)
 }
 
@@ -69,8 +75,7 @@ fn statement(lexer: &mut Lexer, parent: &mut Node, depth: usize) -> Result<()> {
     ) && lexer.accept("[")
     {
         node.options = list(lexer, setting)?;
-        // Confluent prints these two after the actual options.
-        node.options.sort_by_key(|it| (it.path == ["json_name"], it.path == ["default"]));
+        adjust_field_options(&mut node);
     }
     if let Kind::Extensions(ranges) = &node.kind {
         ensure!(
@@ -90,6 +95,17 @@ fn statement(lexer: &mut Lexer, parent: &mut Node, depth: usize) -> Result<()> {
     }
     parent.children.push(node);
     Ok(())
+}
+
+/// Confluent prints `default` and `json_name` last, and stores defaults of `bytes` without quotes.
+fn adjust_field_options(node: &mut Node) {
+    node.options.sort_by_key(|it| (it.path == ["json_name"], it.path == ["default"]));
+    if node.field().is_some_and(|it| matches!(&*it.type_name, "bytes" | "string"))
+        && let Some(default) = node.options.iter_mut().find(|it| it.path == ["default"])
+        && let Value::Word(word) = &default.value
+    {
+        default.value = Value::Text(word.clone().into());
+    }
 }
 
 fn block(lexer: &mut Lexer, mut node: Node, depth: usize) -> Result<Node> {

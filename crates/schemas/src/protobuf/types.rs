@@ -193,6 +193,18 @@ impl Types {
                 field.field_type = self.find(&field.type_name);
             }
         }
+        // A map entry without a value has an empty message, which lacks any required fields.
+        for index in first_message..messages.len() {
+            if messages[index].is_map_entry
+                && let [_, Field { field_type: Type::Message(value), required_index: None, .. }] =
+                    messages[index].fields[..]
+                && messages[value].required_fields > 0
+            {
+                let entry = &mut messages[index];
+                entry.fields[1].required_index = Some(entry.required_fields);
+                entry.required_fields += 1;
+            }
+        }
         self.messages = messages;
     }
 

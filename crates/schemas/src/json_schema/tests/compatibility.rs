@@ -103,6 +103,22 @@ fn an_open_content_model_is_explained_inside_a_nullable_field() {
 }
 
 #[test]
+fn irregular_verdicts_are_those_of_confluent() {
+    for (reader, writer, expected) in [
+        ("{'type':'array','maxContains':1}", "{'type':'array'}", "MAX_CONTAINS_ADDED"),
+        ("{'items':{},'additionalItems':false}", "{'items':{}}", ""),
+        ("{@2020-12,'unevaluatedItems':false,'x':1}", "{'type':'array'}", ""),
+        (
+            "{@2020-12,'pattern':'a','type':['null','string'],'format':'email'}",
+            "{@2020-12,'pattern':'a','type':['null','string']}",
+            "COMBINED_TYPE_CHANGED",
+        ),
+    ] {
+        assert_eq!(verdict(reader, writer, false), expected, "{reader}");
+    }
+}
+
+#[test]
 fn work_is_bounded() {
     let shared = |last| chain(60, "{'properties':{'a':NEXT,'b':NEXT}}", last);
     assert_eq!(verdict(&shared("{}"), &shared("{'const':1}"), false), "");

@@ -31,7 +31,8 @@ fn keywords_accept_and_reject() {
         ("{'type':'array','items':{'$ref':'#','maxItems':0}}", "[[[]]]", "[[1]]"),
         ("{@2019-09,'items':{'$ref':'#','maxItems':0}}", "[[]]", "[[[]]]"),
         (
-            "{@2020-12,'anyOf':[{},{'properties':{'a':{'const':1}}}],'unevaluatedProperties':false}",
+            "{@2020-12,'anyOf':[{},{'properties':{'a':{'const':1}}}],
+              'unevaluatedProperties':false}",
             "{'a':1}",
             "{'a':2}",
         ),
