@@ -1,7 +1,6 @@
 """The built wheels outside the checkout, logins, and the lifetime of a test cluster."""
 
 import os
-import re
 import signal
 import socket
 import sys
@@ -17,16 +16,12 @@ from system.harness.process import LineProcess, run, stop
 from system.harness.tools import BUILD_TIMEOUT, ROOT, binary
 from system.harness.wait import wait_until
 
+from .manuals import blocks
+
 pytestmark = pytest.mark.sdk
 
 OLDEST = ["grpcio==1.62.0", "protobuf==4.25.3", "googleapis-common-protos==1.63.0"]
 SOURCES = {"PYTHONPATH": os.pathsep.join(sys.path)}
-
-
-def blocks(package, language):
-    return re.findall(
-        rf"```{language}\n(.*?)```", (ROOT / "sdk" / package / "README.md").read_text(), re.DOTALL
-    )
 
 
 def install(package, folder, requirements=()):

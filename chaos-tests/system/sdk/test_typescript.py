@@ -2,7 +2,6 @@
 
 import functools
 import os
-import re
 import shutil
 import signal
 from pathlib import Path
@@ -13,6 +12,8 @@ from ottla_testing import Cluster
 from system.harness.process import LineProcess, run, stop
 from system.harness.tools import BUILD_TIMEOUT, ROOT, binary
 from system.harness.wait import wait_until
+
+from .manuals import blocks
 
 pytestmark = pytest.mark.sdk
 
@@ -28,11 +29,6 @@ def build(package):
 def driver():
     build("typescript")
     return ["node", ROOT / "sdk/conformance/driver.mjs"]
-
-
-def blocks(package, language):
-    readme = (ROOT / "sdk" / package / "README.md").read_text()
-    return re.findall(rf"```{language}\n(.*?)```", readme, re.DOTALL)
 
 
 def save(path, code):
