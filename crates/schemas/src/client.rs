@@ -5,7 +5,7 @@ use crate::schema::{Format, MAX_REFERENCES, Reference, Source};
 use anyhow::{Context as _, anyhow, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -46,7 +46,8 @@ pub(crate) struct NotFound(String);
 /// Returns `/ROUTE/SUBJECT`, with the subject escaped.
 #[must_use]
 pub fn subject_path(route: &str, subject: &str) -> String {
-    format!("/{route}/{}", utf8_percent_encode(subject, NON_ALPHANUMERIC))
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
+    format!("/{route}/{}", utf8_percent_encode(subject, ESCAPED))
 }
 
 /// A failure that would recur for every other schema.

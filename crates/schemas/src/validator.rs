@@ -58,6 +58,12 @@ impl<'a> Validator<'a> {
     /// The reason, and the field if there is one.
     pub fn check(&mut self, data: &[u8], header: Option<&[u8]>) -> Result<(), Rejection> {
         let (requested, rest, payload) = match (self.rule, Frame::parse(data, header)) {
+            (Rule::Json(_), Some(Frame { payload: None, .. })) => {
+                return Err(Rejection::new(
+                    "it starts with a schema id, but the topic takes plain JSON".to_owned(),
+                    false,
+                ));
+            }
             (Rule::Json(_), _) => (None, data, None),
             (_, Some(frame)) => (Some(frame.id), frame.rest, frame.payload),
             (_, None) => return Err(Rejection::new("it has no schema id".to_owned(), false)),
@@ -82,7 +88,10 @@ impl<'a> Validator<'a> {
             }
             None => {
                 let number = if let Rule::Json(number) = self.rule { number } else { None };
-                state.version(subject, number, false).map_err(|error| error.message)?.1.id
+                let missing = |error| {
+                    format!("the topic needs a JSON Schema in subject `{subject}`: {error}")
+                };
+                state.version(subject, number, false).map_err(missing)?.1.id
             }
         };
         let schema = (self.rule != Rule::Id).then(|| self.cache.parsed(state, id));

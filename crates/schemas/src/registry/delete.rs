@@ -64,8 +64,16 @@ impl Context<'_> {
                 .into_iter()
                 .find(remains)
             {
+                let visible = self
+                    .state
+                    .usages(id, is_permanent)
+                    .find(|it| is_kept(it) && self.caller.has(Right::Read(&it.0)));
+                let referrer = visible.map_or_else(
+                    || "a version that you may not read".to_owned(),
+                    |(name, number)| format!("version {number} of {name}"),
+                );
                 let how = if is_permanent { " permanently" } else { "" };
-                return Err(Code::Referenced.with(format_args!("One or more references exist to version {number} of subject {subject}: first delete schema {id}{how}")));
+                return Err(Code::Referenced.with(format_args!("One or more references exist to version {number} of subject {subject}: first delete {referrer}{how}")));
             }
             let version = (!is_permanent).then_some(Version { deleted: true, ..version });
             changes.push(Change::Version { subject: subject.to_owned(), number, version });

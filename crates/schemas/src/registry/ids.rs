@@ -11,6 +11,9 @@ use std::ops::Range;
 /// How many ids may have been allocated after a known one, and lost.
 const GAP: u32 = 1_000_000;
 
+/// The source of an import may continue to allocate ids.
+const IMPORT_GAP: u32 = 100_000;
+
 /// Above the ids of a registry that started at 1, and far below Java's largest integer.
 const JUMP_TARGETS: Range<u32> = 100_000_000..2_000_000_000;
 
@@ -58,8 +61,7 @@ impl Origin {
         IdCursor { next, lineage: self.lineage.clone() }
     }
 
-    /// The source of an import may continue to allocate ids.
     pub(super) fn cursor_after_import(&self, state: &State, id: u32) -> IdCursor {
-        self.cursor(self.next_id(state).0.max(id + GAP))
+        self.cursor(self.next_id(state).0.max(id + IMPORT_GAP))
     }
 }

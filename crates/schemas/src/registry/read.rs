@@ -208,7 +208,9 @@ impl Context<'_> {
     pub(super) fn referenced_by(&self, subject: &str, number: Option<i32>) -> Result<Value> {
         self.require(Right::Read(subject))?;
         let version = self.state.version(subject, number, number.is_some())?;
-        Ok(self.request.page(self.state.referrers_of(subject, version, false)).into())
+        let mut ids = self.state.referrers_of(subject, version, false);
+        ids.retain(|id| can_read_any(self.state, self.caller, vec![*id]));
+        Ok(self.request.page(ids).into())
     }
 
     /// The latest version whose metadata has the query's properties.

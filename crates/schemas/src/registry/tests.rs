@@ -201,6 +201,8 @@ fn a_user_reads_only_its_subjects_and_their_references() {
         [set("BACKWARD"), set("NONE")],
         [json!({ "compatibility": "BACKWARD" }), json!(40301)]
     );
+    registry.rights = Some(vec![Right::Read("base")]);
+    assert_eq!(registry.run("GET /subjects/base/versions/1/referencedby"), json!([]));
 }
 
 #[test]
@@ -261,7 +263,7 @@ fn a_copy_is_exact_and_repeatable() {
     let reformatted = json!({ "schema": r#"{"type": "record", "name": "R", "fields": [{"name": "a", "type": {"type": "int"}}]}"# });
     assert_eq!(
         [id("/subjects/base/versions", reformatted), id("/subjects/new/versions", record("z"))],
-        [9, 1_000_009]
+        [9, 100_009]
     );
 
     let mut other = Registry::default();
