@@ -59,7 +59,7 @@ impl Broker {
                 .current(self, since, deadline.min(Instant::now() + timeout))
                 .await
             {
-                Err(_) if only_counts => return Ok((batch, None)),
+                Err(_) if only_counts => self.schemas.local(self),
                 snapshot => snapshot?,
             };
             (batch, violations) = match self.find_violations(snapshot, topic, batch).await? {
