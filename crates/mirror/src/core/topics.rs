@@ -37,6 +37,9 @@ pub(crate) fn classify(
     match image.mirrors.topics.get(id).filter(|topic| topic.link == link) {
         Some(topic) if topic.promoted_epochs.is_some() => Ok(Local::Promoted),
         Some(_) => Ok(Local::Following),
+None if name == ottla_proto::SCHEMAS_TOPIC => Err(
+    "this cluster has its own schema registry, in which the ids of mirrored records may mean other \
+             schemas; delete that topic here, or exclude it and read those records with the source's registry".to_owned()),
         None => {
             Err("a topic with this name exists here; exclude it, or delete one of the two"
                 .to_owned())

@@ -49,7 +49,7 @@ impl Context<'_> {
         self.state.check_writable(subject)?;
         if self.state.mode(subject) == Mode::Import {
             return Err(Code::NotPermitted
-                .with(format_args!("Subject {subject} is in import mode, which requires an id")));
+                .with(format_args!("Subject {subject} is in import mode, which requires an id. If `ottla schema copy` was interrupted, repeat it")));
         }
         let (schema, number) = (schema?, self.next_number(subject)?);
         if submission.number.is_some_and(|it| it != number) {
