@@ -208,6 +208,7 @@ pub(crate) const CYCLE_EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("crates/broker", "broker", "admin"),
     ("crates/broker", "broker", "group"),
     ("crates/broker", "broker", "log"),
+    ("crates/broker", "broker", "schemas"),
     ("crates/broker", "broker", "mirror"),
     ("crates/broker", "broker", "share"),
     ("crates/broker", "broker", "transaction"),

@@ -112,7 +112,7 @@ mod tests {
         rejected.sort();
         let writes = "AbortTransaction AcceptLoss AddVoter AlterAcls AlterAutopilot AlterConfig AlterMirror AlterPush AlterShareGroup \
             AlterTopicConfig AlterUser Append AppendMany \
-            BeginRestore BindShareGroup CancelJobs CancelReassignments CommitOffsets \
+            BeginRestore BindShareGroup CallRegistry CancelJobs CancelReassignments CommitOffsets \
             CreateMirror CreatePartitions CreateTopic DeleteGroup DeleteMirror \
             DeleteRecords DeleteShareGroup DeleteTopic \
             DeleteUser DrainNode ElectLeader EndTransaction ExportAccess FinishRestore FlushBucket \

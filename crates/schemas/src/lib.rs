@@ -9,6 +9,7 @@ mod encoder;
 mod frame;
 mod json;
 mod json_schema;
+mod lru;
 mod problem;
 mod protobuf;
 pub mod registry;

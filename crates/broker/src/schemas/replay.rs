@@ -97,7 +97,9 @@ impl Registry {
                         *self.published.lock() = Arc::new(replay.progress.clone());
                         break;
                     }
-                    Err(error) => cause = error.message,
+                    Err(error) if Instant::now() + BACKOFF < deadline => cause = error.message,
+                    // The deadline itself is not the cause.
+                    Err(_) => {}
                 }
                 sleep(BACKOFF).await;
             }
@@ -155,11 +157,11 @@ async fn catch_up(
     if history.is_incomplete(&image) {
         return Err(ApiError::invalid("it is being restored"));
     }
-    let mut end = broker
-        .partitions
-        .position(&image, history.partition, progress.end, deadline)
-        .await?
-        .high_watermark;
+    let position =
+        broker.partitions.position(&image, history.partition, progress.end, deadline).await?;
+    // The log starts later if a restore has discarded a damaged object.
+    progress.end = progress.end.max(position.next);
+    let mut end = position.high_watermark;
     while progress.end < end {
         let fetched =
             broker.partitions.records(history.fetch(progress.end, FETCH_BYTES, BACKOFF)).await?;

@@ -104,6 +104,8 @@ fn every_option_is_listed_with_its_unit_default_and_bounds() {
             TopicConfig::default().entries().find(|(name, ..)| *name == info.name).expect("listed");
         assert_eq!(info.default.as_ref(), Some(&value), "{info:?}");
         let numbers = info.takes.contains(" to ") && !info.takes.contains(',');
+        // A version, like a node's id, has no unit.
+        let numbers = numbers && !info.name.ends_with(".version");
         assert_eq!(numbers, !info.unit.is_empty() || info.takes.starts_with("false"), "{info:?}");
     }
     for option in node_options() {
