@@ -1,5 +1,6 @@
 //! The schema registry and validation, together with retries, queues and backups.
 
+use crate::plain::{ottla, succeeded};
 use crate::queue_edges::{JOBS, next, until_dead_letters};
 use crate::tiering::start;
 use ottla_client::v1::{self, ErrorReason as R, produce_request::Payload};
@@ -10,7 +11,7 @@ use serde_json::{Value, json};
 const VALIDATES: [(&str, &str); 1] = [("schema.value.validation", "json")];
 
 /// Registers a JSON Schema that requires an integer field, and returns its id.
-async fn register(client: &Client, topic: &str, field: &str) -> anyhow::Result<u64> {
+pub(crate) async fn register(client: &Client, topic: &str, field: &str) -> anyhow::Result<u64> {
     let schema = json!({ "type": "object", "properties": { field: { "type": "integer" } }, "required": [field] });
     let body = json!({ "schemaType": "JSON", "schema": schema.to_string() }).to_string();
     let response = client
@@ -48,6 +49,13 @@ async fn validation_rejects_whole_batches_but_no_retry_of_a_stored_one() -> anyh
     assert_eq!(error.reason, R::InvalidRecord);
     assert!(error.message.contains("record 1") && error.message.contains("`total`"), "{error}");
     assert_eq!(write(1, &[good, None]).await?, 1);
+    cluster.create_topic("lines", 1, &VALIDATES).await?;
+    register(&client, "lines", "total").await?;
+    let input = [good, good, bad, good].map(Option::unwrap).join("\n");
+    let error =
+        String::from_utf8(ottla(&cluster, &["produce", "lines"], input.as_bytes())?.stderr)?;
+    assert!(error.contains("line 3: "), "{error}");
+
     cluster.ottla(&["topic", "alter", "t", "--config=schema.validation.action=count"])?;
     assert_eq!(write(3, &[bad]).await?, 3);
     Ok(())
@@ -120,6 +128,29 @@ async fn a_backup_carries_the_registry_and_a_restore_reuses_no_id() -> anyhow::R
         cluster.ottla(&["topic", "delete", "t", "--now"])?;
         let error = cluster.ottla(&["backup", "restore", &late]).unwrap_err();
         assert!(format!("{error:#}").contains("another schema registry"), "{error:#}");
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_id_of_another_topic_is_decoded_only_in_its_copies() -> anyhow::Result<()> {
+    let (_dir, cluster, client) = start(1).await?;
+    let body = json!({ "schema": "\"int\"" }).to_string();
+    client.admin().call_registry("POST", "/subjects/order-value/versions", &body).await?;
+    for (topic, origin, is_decoded) in [
+        ("order", None, true),
+        ("east.order-dead", None, true),
+        ("failed", Some("order"), true),
+        ("borders", None, false),
+    ] {
+        cluster.create_topic(topic, 1, &[]).await?;
+        let record =
+            origin.into_iter().fold(ProducerRecord::value("\0\0\0\0\x01\x0e"), |record, origin| {
+                record.with_header(ottla_proto::headers::failure::TOPIC, origin)
+            });
+        client.producer().send_and_wait(topic, record).await?;
+        let output = succeeded(ottla(&cluster, &["consume", topic, "--until=end"], b"")?)?;
+        assert_eq!(output == b"7\n", is_decoded, "{topic}");
     }
     Ok(())
 }

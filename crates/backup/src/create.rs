@@ -60,6 +60,7 @@ pub async fn create(
     let groups = groups.iter().map(|group| &*group.group);
     let (_, queues) = args.selection.groups(groups, queues.iter().map(String::as_str))?;
     let access = if args.access { Some(admin.export_access().await?) } else { None };
+    let cluster_options = cluster_options(&admin).await?;
     prepare(&args.dir)?;
     // Before the records are copied, so that the record of every unfinished job is below the cut.
     let (mut queues, mut warnings) = export(&admin, &queues, &topics).await?;
@@ -96,7 +97,7 @@ pub async fn create(
         created_at,
         ottla_version: env!("CARGO_PKG_VERSION").to_owned(),
         cluster_id,
-        cluster_options: cluster_options(&admin).await?,
+        cluster_options,
         topics,
         groups: cut.groups,
         queues: queues.iter().map(Queue::to_entry).collect(),

@@ -43,6 +43,8 @@ struct DecodeRequest {
 struct Item {
     data: String,
     header: Option<String>,
+    /// The original topic of a dead letter.
+    origin: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -86,7 +88,7 @@ async fn decode(state: &DecodeState, request: Request) -> Result<String, ApiErro
     }
     let deadline = Instant::now() + TIMEOUT;
     let mut own = built_in(Arc::clone(&state.broker), context, deadline);
-    let work = move || decode_items(decoder.as_mut().unwrap_or(&mut own), &items, deadline);
+    let work = move || decode_items(decoder.as_mut().unwrap_or(&mut own), &topic, &items, deadline);
     let outcomes = tokio::task::spawn_blocking(work).await.map_err(internal)??;
     serde_json::to_string(&outcomes).map_err(internal)
 }
@@ -105,16 +107,21 @@ fn built_in(broker: Arc<Broker>, context: RequestContext, deadline: Instant) -> 
 
 fn decode_items(
     decoder: &mut Decoder,
+    topic: &str,
     items: &[Item],
     deadline: Instant,
 ) -> Result<Vec<Option<Outcome>>, ApiError> {
     let mut bytes = 0;
-    let outcome = |Item { data, header }: &Item| {
+    let outcome = |Item { data, header, origin }: &Item| {
         if bytes > MAX_RESPONSE_BYTES || Instant::now() > deadline {
             return Ok(Some(Outcome::Error("the request reached its size or time limit".into())));
         }
         let header = header.as_ref().map(|it| STANDARD.decode(it)).transpose().map_err(invalid)?;
-        let decoded = decoder.decode(&STANDARD.decode(data).map_err(invalid)?, header.as_deref());
+        let decoded = decoder.decode(
+            origin.as_deref().unwrap_or(topic),
+            &STANDARD.decode(data).map_err(invalid)?,
+            header.as_deref(),
+        );
         let Some(Ok(text) | Err(text)) = &decoded else { return Ok(None) };
         bytes += text.len();
         Ok(decoded.map(|result| result.map_or_else(Outcome::Error, Outcome::Json)))

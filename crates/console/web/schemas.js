@@ -5,7 +5,7 @@ import { text } from "./text.js";
 
 /** @typedef {import("./export.js").StoredRecord} StoredRecord */
 /** @typedef {{json?: string, error?: string}} Decoded */
-/** @typedef {{data: Uint8Array, header?: Uint8Array}} Item */
+/** @typedef {{data: Uint8Array, header?: Uint8Array, origin?: string}} Item */
 
 /** The node's limit for one key or value, plus its prefix. */
 const MAX_ITEM_BYTES = 1024 * 1024 + 64;
@@ -27,6 +27,8 @@ const base64 = (bytes) => btoa(Array.from(bytes, (byte) => String.fromCharCode(b
  * @returns {Item[]}
  */
 function newItems(record) {
+  const failed = record.headers.findLast((one) => text(one.name) === "ottla-failure-topic")?.value;
+  const origin = (failed && text(failed.subarray(0, 249))) ?? undefined;
   return /** @type {const} */ (["key", "value"]).flatMap((part) => {
     const data = record[part];
     if (!data || decoded.has(data)) return [];
@@ -34,7 +36,7 @@ function newItems(record) {
     const header = record.headers.findLast((one) => text(one.name) === `__${part}_schema_id`)?.value;
     // A schema id starts with 0 or 1.
     if (!header && !(data[0] <= 1)) return [];
-    if (data.length + (header?.length ?? 0) <= MAX_ITEM_BYTES) return [{ data, header }];
+    if (data.length + (header?.length ?? 0) <= MAX_ITEM_BYTES) return [{ data, header, origin }];
     decoded.set(data, { error: "it exceeds 1 MiB" });
     return [];
   });
@@ -46,7 +48,7 @@ function newItems(record) {
  * @returns {Promise<(Decoded | null)[]>}
  */
 async function request(topic, batch) {
-  const items = batch.map(({ data, header }) => ({ data: base64(data), header: header && base64(header) }));
+  const items = batch.map(({ data, header, origin }) => ({ data: base64(data), header: header && base64(header), origin }));
   const authorization = session.user?.header;
   try {
     const body = JSON.stringify({ topic, items });

@@ -50,6 +50,12 @@ pub fn subject_path(route: &str, subject: &str) -> String {
     format!("/{route}/{}", utf8_percent_encode(subject, ESCAPED))
 }
 
+/// Returns `T` for the subjects `T-key` and `T-value`.
+#[must_use]
+pub fn subject_topic(subject: &str) -> Option<&str> {
+    subject.strip_suffix("-key").or(subject.strip_suffix("-value"))
+}
+
 /// A failure that would recur for every other schema.
 #[derive(Debug)]
 pub(crate) struct Unreachable;

@@ -1,6 +1,6 @@
 //! Decodes keys and values, and caches their schemas.
 
-use crate::client::{Entry, NotFound, RegistryClient, Unreachable};
+use crate::client::{Entry, NotFound, RegistryClient, Unreachable, subject_topic};
 use crate::frame::{Frame, SchemaId};
 use crate::json;
 use crate::problem::shorten;
@@ -39,11 +39,32 @@ impl Failure {
     }
 }
 
+struct CachedSchema {
+    /// `None` is JSON, which is readable without its schema.
+    schema: Option<Schema>,
+    /// The topics whose subjects have the id. Empty if any topic may use it.
+    topics: Vec<String>,
+}
+
+impl CachedSchema {
+    /// Mirrored or restored records, and those of producers with another registry, have ids that mean
+    /// something else here. A topic such as `T-dead` or `east.T` counts as a copy of `T`.
+    fn check_topic(&self, topic: &str) -> anyhow::Result<()> {
+        let words = |name: &str| format!("-{}-", name.replace(['.', '_'], "-"));
+        ensure!(
+            self.topics.is_empty()
+                || self.topics.iter().any(|it| it == topic || words(topic).contains(&words(it))),
+            "it is registered for topic `{}`, so the id may be from another registry. Use that registry, or register the schema for this topic too",
+            self.topics[0]
+        );
+        Ok(())
+    }
+}
+
 /// Converts records in Confluent's wire format to JSON.
 pub struct Decoder {
     registry: RegistryClient,
-    /// `None` is JSON, which is readable without its schema.
-    cache: HashMap<SchemaId, Result<Option<Schema>, Failure>>,
+    cache: HashMap<SchemaId, Result<CachedSchema, Failure>>,
     cache_bytes: usize,
     /// Applies to all ids, so that they do not time out one after another.
     outage: Option<Failure>,
@@ -58,10 +79,18 @@ impl Decoder {
 
     /// Returns a key or value as one line of JSON, or the reason why it cannot be decoded. Returns
     /// `None` if it has no schema id, or one that the built-in registry does not know. Blocks.
-    pub fn decode(&mut self, data: &[u8], header: Option<&[u8]>) -> Option<Result<String, String>> {
+    pub fn decode(
+        &mut self,
+        topic: &str,
+        data: &[u8],
+        header: Option<&[u8]>,
+    ) -> Option<Result<String, String>> {
         let frame = Frame::parse(data, header).or_else(|| Frame::parse(data, None))?;
         let json = match self.schema(frame.id) {
-            Ok(schema) => isolated(|| decode(schema, &frame)).map_err(|error| format!("{error:#}")),
+            Ok(cached) => cached
+                .check_topic(topic)
+                .and_then(|()| isolated(|| decode(cached.schema.as_ref(), &frame)))
+                .map_err(|error| format!("{error:#}")),
             Err(failure) => Err(failure.message?),
         };
         if json.is_ok() {
@@ -70,7 +99,7 @@ impl Decoder {
         Some(json.map_err(|error| format!("schema {}: {error}", frame.id)))
     }
 
-    fn schema(&mut self, id: SchemaId) -> Result<Option<&Schema>, Failure> {
+    fn schema(&mut self, id: SchemaId) -> Result<&CachedSchema, Failure> {
         let is_usable = |it: &Result<_, Failure>| it.as_ref().err().is_none_or(Failure::is_recent);
         if !self.cache.get(&id).is_some_and(is_usable) {
             if let Some(outage) = self.outage.clone().filter(Failure::is_recent) {
@@ -78,7 +107,7 @@ impl Decoder {
             }
             self.load(id);
         }
-        self.cache[&id].as_ref().map(Option::as_ref).map_err(Failure::clone)
+        self.cache[&id].as_ref().map_err(Failure::clone)
     }
 
     fn load(&mut self, id: SchemaId) {
@@ -91,7 +120,13 @@ impl Decoder {
             self.outage = backs_off.then(|| failure.clone());
             failure
         });
-        let bytes = ENTRY_BYTES + schema.iter().flatten().map(Schema::memory).sum::<usize>();
+        let bytes = ENTRY_BYTES
+            + schema
+                .iter()
+                .flat_map(|it| {
+                    it.schema.iter().map(Schema::memory).chain(it.topics.iter().map(String::len))
+                })
+                .sum::<usize>();
         self.cache_bytes += bytes;
         if self.cache_bytes > MAX_CACHE_BYTES {
             self.cache.clear();
@@ -100,16 +135,27 @@ impl Decoder {
         self.cache.insert(id, schema);
     }
 
-    fn fetch(&self, id: SchemaId) -> anyhow::Result<Option<Schema>> {
+    fn fetch(&self, id: SchemaId) -> anyhow::Result<CachedSchema> {
         let entry: Entry = self.registry.get(&match id {
             SchemaId::Number(id) => format!("/schemas/ids/{id}"),
             SchemaId::Guid(id) => format!("/schemas/guids/{id}"),
         })?;
         if entry.format.as_deref() == Some("JSON") {
-            return Ok(None);
+            return Ok(CachedSchema { schema: None, topics: Vec::new() });
         }
+        let subjects: Vec<String> = match id {
+            SchemaId::Number(id) if self.registry.is_built_in => {
+                self.registry.get(&format!("/schemas/ids/{id}/subjects?deleted=true"))?
+            }
+            _ => Vec::new(),
+        };
+        let topics = subjects
+            .iter()
+            .map(|it| subject_topic(it).map(str::to_owned))
+            .collect::<Option<_>>()
+            .unwrap_or_default();
         let source = self.registry.resolve(entry)?;
-        isolated(|| Schema::parse(&source).map(Some))
+        Ok(CachedSchema { schema: Some(isolated(|| Schema::parse(&source))?), topics })
     }
 }
 

@@ -317,6 +317,18 @@ impl Tier {
             let message = format!("the partition's copy in the bucket ends at offset {}", log.end);
             return Err(ApiError::new(ErrorReason::OffsetOutOfRange, message));
         }
+        // Its earlier records are still valid, and other topics cannot be decoded without them.
+        if image.topic_ids.get(ottla_proto::SCHEMAS_TOPIC) == Some(&id.topic) {
+            if self.replicas.led_log(id).is_none() {
+                return Err(ApiError::new(
+                    ErrorReason::NotLeader,
+                    format!("this node does not lead {id}"),
+                ));
+            }
+            let mut allowed = self.skip_damage_before.lock();
+            *allowed = allowed.filter(|it| it.0 == id).max(Some((id, start)));
+            return Ok(Some(log.start));
+        }
         self.command(RemoteCommand::RaiseStart { id, epoch, start }).await?;
         Ok(Some(start.max(log.start)))
     }

@@ -35,6 +35,8 @@ pub struct Tier {
     /// What keeps failing, by the kind of work.
     pub(crate) problems: Mutex<BTreeMap<&'static str, String>>,
     pub(crate) progress: Mutex<BTreeMap<PartitionId, Progress>>,
+    /// The offset below which an operator lets the download of the schema registry skip damage.
+    pub(crate) skip_damage_before: Mutex<Option<(PartitionId, ottla_proto::Offset)>>,
 }
 
 impl Tier {
@@ -57,6 +59,7 @@ impl Tier {
             own_catalog,
             problems,
             progress,
+            skip_damage_before: Mutex::default(),
         })
     }
 

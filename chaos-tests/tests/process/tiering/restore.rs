@@ -7,6 +7,7 @@ use crate::queues::client;
 use anyhow::ensure;
 use ottla_chaos::process::{Cluster, wait_until};
 use ottla_client::ProducerRecord;
+use ottla_proto::SCHEMAS_TOPIC;
 use serde_json::json;
 use std::path::Path;
 
@@ -153,4 +154,28 @@ async fn a_lost_object_of_a_compacted_topic_is_discarded_only_on_request() -> an
     }
     assert_eq!(new.ottla(&["bucket", "verify", "--deep"])?["problems"], json!([]));
     Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_lost_object_of_the_registry_costs_only_its_own_schemas() -> anyhow::Result<()> {
+    let (dir, mut lost, old) = start(1).await?;
+    let mut ends = Vec::new();
+    for name in ["a", "b", "c"] {
+        crate::schemas::register(&old, name, name).await?;
+        lost.ottla(&["bucket", "flush"])?;
+        ends.push(tiering(&old, SCHEMAS_TOPIC).await?.1.remote_end_offset);
+    }
+    lost.node(1).kill()?;
+    std::fs::remove_file(&files(dir.path(), ".records")[1])?;
+
+    let new = Cluster::start_patient_with(3, &options(dir.path())).await?;
+    let report = new.ottla(&["bucket", "restore", "--force"]);
+    assert!(format!("{report:?}").contains(&format!("--before {}", ends[1])), "{report:?}");
+    let admin = client(&new).await?.admin();
+    admin.delete_records(SCHEMAS_TOPIC, 0, Some(ends[1])).await?;
+    assert_eq!(admin.call_registry("GET", "/subjects", "").await?.body, r#"["a-value","c-value"]"#);
+    wait_until("the copy is replaced", async || {
+        new.ottla(&["bucket", "verify", "--deep"]).map(drop)
+    })
+    .await
 }

@@ -53,17 +53,13 @@ impl Operation for v1::DeleteRecordsRequest {
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let Self { topic, partition, before_offset, .. } = self;
-        // The download of the schema registry can continue only after a damaged object is discarded.
-        let image = call.broker.metadata.image();
-        if !image.topic_ids.get(&topic).is_some_and(|id| image.remote.is_restoring(*id)) {
-            check_not_internal(&topic)?;
-        }
         let id = call.broker.catalog().partition_id(&topic, partition);
         if let Some((tier, id)) = call.broker.tier.as_ref().zip(id)
             && let Some(low_watermark) = Box::pin(tier.delete_unrestored(id, before_offset)).await?
         {
             return Ok(v1::DeleteRecordsResponse { header: call.broker.header(), low_watermark });
         }
+        check_not_internal(&topic)?;
         call.broker.metadata.image().check_writable(&topic)?;
         let low_watermark = call
             .broker

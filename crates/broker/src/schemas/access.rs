@@ -25,7 +25,7 @@ impl RegistryCaller {
             Right::Configure(subject) => (Operation::AlterConfigs, subject),
             Right::Administer => return Permission::cluster(Operation::Alter),
         };
-        let topic = subject.strip_suffix("-key").or(subject.strip_suffix("-value"));
+        let topic = ottla_schemas::subject_topic(subject);
         Permission::On(operation, Resource::topic(topic.unwrap_or(subject)))
     }
 

@@ -107,7 +107,8 @@ impl<W: Write> Printer<W> {
         let out = &mut self.out;
         // A key that is not printed must cause neither requests nor errors.
         let key = record.key.as_ref().filter(|_| !matches!(self.shape, Shape::Raw));
-        let decoded = self.decoder.as_mut().map(|decoder| schemas::decode(decoder, key, record));
+        let decoded =
+            self.decoder.as_mut().map(|decoder| schemas::decode(decoder, topic, key, record));
         let decoded = decoded.filter(|parts| parts.iter().any(|it| it.1.is_some()));
         let as_text = |decoded: Option<_>| {
             let replace = |it| Cow::Owned(schemas::replaced(topic, partition, record, it));

@@ -7,12 +7,19 @@ use ottla_schemas::{Decoder, KEY_HEADER, VALUE_HEADER};
 /// For `key` and `value`: the JSON or the reason for its absence, if it has a schema.
 pub(crate) type Decoded = [(&'static str, Option<Result<String, String>>); 2];
 
-pub(super) fn decode(decoder: &mut Decoder, key: Option<&Bytes>, record: &Record) -> Decoded {
+pub(super) fn decode(
+    decoder: &mut Decoder,
+    topic: &str,
+    key: Option<&Bytes>,
+    record: &Record,
+) -> Decoded {
+    let header = |name: &str| record.headers.iter().rfind(|it| it.name == name)?.value.as_deref();
+    // A dead letter has the schema of its original topic.
+    let topic =
+        header(ottla_proto::headers::failure::TOPIC).map_or(topic.into(), String::from_utf8_lossy);
     [("key", KEY_HEADER, key), ("value", VALUE_HEADER, record.value.as_ref())].map(
         |(part, name, data)| {
-            let header = record.headers.iter().rfind(|header| header.name == name);
-            let header = header.and_then(|header| header.value.as_deref());
-            (part, data.and_then(|data| decoder.decode(data, header)))
+            (part, data.and_then(|data| decoder.decode(&topic, data, header(name))))
         },
     )
 }

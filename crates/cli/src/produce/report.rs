@@ -36,13 +36,24 @@ impl Report {
         stop: CancellationToken,
     ) -> Self {
         let mut report = Self::default();
+        // The first failed batch's partition, and how many of its records precede the invalid one.
+        let mut culprit = None;
         while let Some((line, delivery)) = deliveries.recv().await {
             let partition = delivery.partition();
             match delivery.await {
                 Ok(delivered) => report.delivered(partition, delivered.offset),
                 Err(error) => {
                     report.failed += 1;
-                    report.failure.get_or_insert((line, error));
+                    let index = error
+                        .api()
+                        .and_then(|it| it.metadata.get("invalid_records")?.parse::<u64>().ok());
+                    let (failed, preceding) = culprit.get_or_insert((partition, index));
+                    let failure = report.failure.get_or_insert((line, error));
+                    if *failed == partition
+                        && let Some(left) = *preceding
+                    {
+                        (failure.0, *preceding) = (line, left.checked_sub(1));
+                    }
                     stop.cancel();
                 }
             }

@@ -6,7 +6,7 @@ use crate::Result;
 use crate::bucket::unavailable;
 use crate::core::object::BLOCK_BYTES;
 use crate::tier::CLUSTER_TIMEOUT;
-use ottla_metadata::records::RemoteLog;
+use ottla_metadata::records::{CopyState, RemoteLog};
 use ottla_mirror::committed_batches;
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, Offset};
@@ -24,6 +24,7 @@ impl Partition {
             if remote.start > self.status.local_start {
                 self.delete_before(remote.start).await?;
             }
+            self.tier.skip_damage_before.lock().take_if(|it| it.0 == self.id);
             let last_epoch = remote.end.checked_sub(1).and_then(|last| self.log.epoch_of(last));
             let done = RemoteLog { last_epoch, is_restoring: false, ..remote.clone() };
             return self.commit_state(done).await.map(|()| true);
@@ -60,8 +61,19 @@ impl Partition {
             Err(other) if other.reason != error.reason => return Err(other),
             entry => entry.ok().flatten().map_or(remote.end, |entry| entry.span.until),
         };
+        if self.tier.skip_damage_before.lock().is_some_and(|it| it.0 == self.id && until <= it.1) {
+            // The damaged copy is replaced after the download.
+            self.commit_state(RemoteLog { copy: CopyState::Outdated, ..remote.clone() }).await?;
+            tracing::warn!(offsets = ?(from..until), "discarding damaged records of the schema registry");
+            return Ok(RemoteBatches::gap(self.status.log_end..until));
+        }
+        let earlier = if self.topic.name == ottla_proto::SCHEMAS_TOPIC {
+            ""
+        } else {
+            " and all earlier ones"
+        };
         let message = format!(
-            "{}. Recover it, or discard its records and all earlier ones with `ottla topic \
+            "{}. Recover it, or discard its records{earlier} with `ottla topic \
              delete-records {} --partition {} --before {until}`",
             error.message, self.topic.name, self.id.index
         );
