@@ -63,7 +63,7 @@ pub struct Traffic {
 
 pub struct Bucket {
     pub(crate) options: BucketOptions,
-    store: Arc<dyn Store>,
+    pub(crate) store: Arc<dyn Store>,
     keys: RwLock<Arc<Keyring>>,
     blocks: Arc<Cache>,
     /// Manifests, pages and indexes, which a scan of records must not evict.

@@ -41,6 +41,10 @@ pub(crate) async fn run(tier: &Tier) {
     let mut failing_since = None;
     loop {
         tier.report("reloading keys", tier.bucket.reload_keys().await);
+        tier.report(
+            "reloading credentials",
+            tier.bucket.store.reload_credentials().await.map_err(unavailable),
+        );
         let (started, result) = (Instant::now(), check(tier).await);
         failing_since = result.is_err().then(|| failing_since.unwrap_or(started));
         tier.claim.lock().clone_from(&result);

@@ -1,5 +1,6 @@
 //! The interface to an object store, which the simulation replaces.
 
+mod credentials;
 mod memory;
 mod real;
 mod settings;
@@ -32,6 +33,11 @@ pub trait Store: Send + Sync + 'static {
 
     /// Deletes objects. Missing ones are no error.
     fn delete(&self, names: Vec<String>) -> Response<'_, ()>;
+
+    /// Reads the credentials again, if they come from a file.
+    fn reload_credentials(&self) -> Response<'_, ()> {
+        Box::pin(async { Ok(()) })
+    }
 }
 
 #[derive(Debug, Default)]

@@ -1,5 +1,6 @@
 //! S3-compatible servers and local directories, through the `object_store` crate.
 
+use super::credentials::FileCredentials;
 use super::settings::{InvalidOption, StoreOptions};
 use super::{Listing, Response, Store};
 use bytes::{Bytes, BytesMut};
@@ -35,6 +36,7 @@ const MAX_RESERVED_BYTES: u64 = 16 << 20;
 /// The name of the invalid option, and what is wrong with it.
 pub fn open_store(options: &StoreOptions<'_>) -> Result<Arc<dyn Store>, InvalidOption> {
     let invalid = |message: String| ("remote_storage_url", message);
+    let mut credentials = None;
     let [store, transfers]: [Arc<dyn ObjectStore>; 2] = match options.url.split_once("://") {
         Some(("file", dir)) if dir.starts_with('/') => {
             let failed = |error: &dyn std::fmt::Display| invalid(format!("{dir}: {error}"));
@@ -48,7 +50,8 @@ pub fn open_store(options: &StoreOptions<'_>) -> Result<Arc<dyn Store>, InvalidO
             let prefix = Path::parse(prefix).map_err(|error| invalid(error.to_string()))?;
             let variables = std::env::vars_os()
                 .filter_map(|(name, it)| name.into_string().ok().zip(it.into_string().ok()));
-            let (builder, client) = options.builder(bucket, variables)?;
+            let (builder, client, file) = options.builder(bucket, variables)?;
+            credentials = file;
             let build = |client| match builder.clone().with_client_options(client).build() {
                 Ok(s3) => Ok(Arc::new(PrefixStore::new(s3, prefix.clone()))),
                 Err(error) => Err(invalid(error.to_string())),
@@ -62,13 +65,14 @@ pub fn open_store(options: &StoreOptions<'_>) -> Result<Arc<dyn Store>, InvalidO
     };
     let thread = DedicatedRuntime::new("bucket", ottla_host::cpus().div_ceil(4))
         .map_err(|error| invalid(error.to_string()))?;
-    Ok(Arc::new(Adapter { store, transfers, thread }))
+    Ok(Arc::new(Adapter { store, transfers, credentials, thread }))
 }
 
 struct Adapter {
     store: Arc<dyn ObjectStore>,
     /// The same store, without a timeout.
     transfers: Arc<dyn ObjectStore>,
+    credentials: Option<Arc<FileCredentials>>,
     /// TLS and hashing for megabytes at a time would delay the writes of clients.
     thread: DedicatedRuntime,
 }
@@ -84,6 +88,18 @@ fn s3_reason(text: &str) -> Option<String> {
 fn is_absent(error: &Error) -> bool {
     let Error::NotFound { source, .. } = error else { return false };
     source.is::<std::io::Error>() || source.to_string().contains("<Code>NoSuchKey</Code>")
+}
+
+/// Also confirms a 403 by a listing. Ceph returns it for a missing object if listing is limited to a prefix.
+async fn is_missing(store: &dyn ObjectStore, path: &Path, error: &Error) -> bool {
+    if !matches!(error, Error::PermissionDenied { .. }) {
+        return is_absent(error);
+    }
+    let dir = Path::from(path.as_ref().rsplit_once('/').unwrap_or_default().0);
+    store
+        .list_with_delimiter(Some(&dir))
+        .await
+        .is_ok_and(|found| found.objects.iter().all(|it| it.location != *path))
 }
 
 fn describe(error: &Error) -> String {
@@ -168,7 +184,9 @@ impl Store for Adapter {
                 Ok(_) | Err(Error::AlreadyExists { .. }) => Ok(()),
                 // Stores without conditional writes reject them in different ways.
                 Err(_) => match store.get(&path).await {
-                    Err(error) if is_absent(&error) => store.put(&path, payload).await.map(drop),
+                    Err(error) if is_missing(&*store, &path, &error).await => {
+                        store.put(&path, payload).await.map(drop)
+                    }
                     found => found.map(drop),
                 },
             }
@@ -179,11 +197,11 @@ impl Store for Adapter {
         let (path, start) = (Path::from(name), range.as_ref().map(|range| range.start));
         let options = GetOptions { range: range.map(Into::into), ..GetOptions::default() };
         let store = Arc::clone(&self.transfers);
-        self.request(|_| async move {
+        self.request(|with_timeout| async move {
             let error = match download(&*store, &path, options).await {
                 Err(error @ Error::Generic { store: SILENT, .. }) => return Err(error),
                 Ok(bytes) => return Ok(Some(bytes)),
-                Err(error) if is_absent(&error) => return Ok(None),
+                Err(error) if is_missing(&*with_timeout, &path, &error).await => return Ok(None),
                 Err(error) => error,
             };
             // A range after the end of a truncated object fails like an outage.
@@ -210,6 +228,13 @@ impl Store for Adapter {
             listing.dirs.sort_unstable();
             Ok(listing)
         })
+    }
+
+    fn reload_credentials(&self) -> Response<'_, ()> {
+        let file = self.credentials.clone();
+        ottla_host::blocking(move || file.map_or(Ok(()), |it| it.reload()))
+            .map(|it| it.map_err(|lost| lost.to_string())?)
+            .boxed()
     }
 
     fn delete(&self, names: Vec<String>) -> Response<'_, ()> {
@@ -271,6 +296,15 @@ mod tests {
 
     /// A store whose server sends these responses, and then returns the requests' headers.
     fn scripted(responses: Vec<(u16, &'static str)>) -> (Arc<dyn Store>, JoinHandle<Vec<String>>) {
+        let keys = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&keys, "id:secret").unwrap();
+        scripted_with(keys.path(), responses)
+    }
+
+    fn scripted_with(
+        keys: &std::path::Path,
+        responses: Vec<(u16, &'static str)>,
+    ) -> (Arc<dyn Store>, JoinHandle<Vec<String>>) {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let endpoint = format!("http://{}", listener.local_addr().unwrap());
         let respond = move |(status, body): (u16, &str)| {
@@ -281,9 +315,7 @@ mod tests {
             write!(stream, "HTTP/1.1 {status} X\r\n{headers}\r\n\r\n{body}").unwrap();
             request
         };
-        let keys = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(&keys, "id:secret").unwrap();
-        let (endpoint, credentials) = (Some(&*endpoint), keys.path().to_str());
+        let (endpoint, credentials) = (Some(&*endpoint), keys.to_str());
         let options = StoreOptions { url: "s3://b/p", endpoint, credentials, ..Default::default() };
         let server = std::thread::spawn(|| responses.into_iter().map(respond).collect());
         (open_store(&options).unwrap(), server)
@@ -317,6 +349,42 @@ mod tests {
         let (store, server) = scripted(vec![(200, body)]);
         assert_eq!(store.list("").await.unwrap().objects, [""]);
         assert!(server.join().unwrap()[0].contains("prefix=p%2F"));
+    }
+
+    #[tokio::test]
+    async fn a_denial_means_absence_only_if_a_listing_confirms_it() {
+        let listed = "<ListBucketResult><Contents><Key>p/a/b</Key><Size>1</Size>\
+                      <LastModified>2026-01-01T00:00:00Z</LastModified></Contents></ListBucketResult>";
+        for (name, listing, is_absent) in
+            [("a/c", (200, listed), true), ("a/b", (200, listed), false), ("a/c", (403, ""), false)]
+        {
+            let (store, _) = scripted(vec![(403, ""), listing]);
+            assert_eq!(store.get(name, None).await.ok(), is_absent.then_some(None));
+        }
+    }
+
+    #[tokio::test]
+    async fn rotated_credentials_take_effect_unless_they_are_invalid() {
+        let dir = tempfile::tempdir().unwrap();
+        let write = |id: &str| {
+            for (name, text) in [
+                ("file", &*format!("{id}:s")),
+                ("AWS_ACCESS_KEY_ID", id),
+                ("AWS_SECRET_ACCESS_KEY", "s"),
+            ] {
+                std::fs::write(dir.path().join(name), text).unwrap();
+            }
+        };
+        for keys in [dir.path(), &dir.path().join("file")] {
+            write("old");
+            let (store, server) = scripted_with(keys, vec![(404, NO_SUCH_KEY); 3]);
+            for id in ["new", "", "\0\0"] {
+                write(id);
+                assert_eq!(store.reload_credentials().await.is_ok(), id == "new");
+                store.get("owner", None).await.unwrap();
+            }
+            assert!(server.join().unwrap().iter().all(|it| it.contains("Credential=new/")));
+        }
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! The settings of an S3 client. Ottla's options win over the AWS variables.
 
+use super::credentials::FileCredentials;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, Checksum};
-use object_store::{BackoffConfig, Certificate, ClientOptions, RetryConfig};
+use object_store::{BackoffConfig, Certificate, ClientConfigKey, ClientOptions, RetryConfig};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +28,7 @@ pub struct StoreOptions<'a> {
     pub url: &'a str,
     pub endpoint: Option<&'a str>,
     pub region: Option<&'a str>,
-    /// A file with `KEY_ID:SECRET`, or `instance`.
+    /// A file with `KEY_ID:SECRET`, a directory with a file for each AWS variable, or `instance`.
     pub credentials: Option<&'a str>,
     /// CAs that are trusted in addition to the system's.
     pub ca: Option<&'a Path>,
@@ -52,7 +53,7 @@ impl StoreOptions<'_> {
         &self,
         bucket: &str,
         variables: impl Iterator<Item = (String, String)>,
-    ) -> Result<(AmazonS3Builder, ClientOptions), InvalidOption> {
+    ) -> Result<(AmazonS3Builder, ClientOptions, Option<Arc<FileCredentials>>), InvalidOption> {
         let mut builder = AmazonS3Builder::new();
         for (name, value) in
             variables.filter(|(name, it)| name.starts_with("AWS_") && !it.is_empty())
@@ -63,7 +64,19 @@ impl StoreOptions<'_> {
                 builder = builder.with_config(key, value);
             }
         }
-        let is_plain = self.endpoint.is_some_and(|url| url.starts_with("http://"));
+        let inherited =
+            [Key::S3Endpoint, Key::Endpoint].iter().find_map(|key| builder.get_config_value(key));
+        let is_plain =
+            self.endpoint.or(inherited.as_deref()).is_some_and(|url| url.starts_with("http://"));
+        let allows_http = builder
+            .get_config_value(&Key::Client(ClientConfigKey::AllowHttp))
+            .is_some_and(|it| ["1", "true", "on", "yes", "y"].contains(&&*it.to_lowercase()));
+        if is_plain && self.endpoint.is_none() && !allows_http {
+            return Err((
+                "remote_storage_endpoint",
+                "required for an endpoint without TLS, unless AWS_ALLOW_HTTP is true".to_owned(),
+            ));
+        }
         let explicit = [
             (Key::Bucket, Some(bucket.to_owned())),
             (Key::Endpoint, self.endpoint_of(bucket)?),
@@ -78,9 +91,23 @@ impl StoreOptions<'_> {
         for (key, value) in explicit.into_iter().filter_map(|(key, it)| Some((key, it?))) {
             builder = builder.with_config(key, value);
         }
-        let builder =
-            self.with_credentials(builder).map_err(|it| ("remote_storage_credentials", it))?;
-        Ok((builder.with_retry(RETRIES), self.client(is_plain).map_err(|it| ("tls_ca", it))?))
+        // Without keys the builder would ask the instance metadata service, so that must be requested.
+        if self.credentials.is_none() && builder.get_config_value(&Key::AccessKeyId).is_none() {
+            return Err((
+                "remote_storage_credentials",
+                "required, unless AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are set".into(),
+            ));
+        }
+        let file = self
+            .credentials
+            .filter(|it| *it != "instance")
+            .map(FileCredentials::open)
+            .transpose()
+            .map_err(|it| ("remote_storage_credentials", it))?;
+        if let Some(file) = file.clone() {
+            builder = builder.with_credentials(file);
+        }
+        Ok((builder.with_retry(RETRIES), self.client(is_plain).map_err(|it| ("tls_ca", it))?, file))
     }
 
     fn endpoint_of(&self, bucket: &str) -> Result<Option<String>, InvalidOption> {
@@ -91,24 +118,6 @@ impl StoreOptions<'_> {
         };
         let is_virtual = self.is_virtual_hosted == Some(true);
         Ok(Some(if is_virtual { format!("{scheme}://{bucket}.{host}") } else { url.to_owned() }))
-    }
-
-    /// Without keys the builder would ask the instance metadata service, so that must be requested.
-    fn with_credentials(&self, builder: AmazonS3Builder) -> Result<AmazonS3Builder, String> {
-        match self.credentials {
-            Some("instance") => Ok(builder),
-            Some(file) => {
-                let line = ottla_input::first_line(Path::new(file))?;
-                let expected =
-                    || format!("{file} does not contain ACCESS_KEY_ID:SECRET_ACCESS_KEY");
-                let (id, secret) = line.trim().split_once(':').ok_or_else(expected)?;
-                Ok(builder.with_access_key_id(id).with_secret_access_key(secret))
-            }
-            None if builder.get_config_value(&Key::AccessKeyId).is_some() => Ok(builder),
-            None => {
-                Err("required, unless AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY are set".into())
-            }
-        }
     }
 
     fn client(&self, is_plain: bool) -> Result<ClientOptions, String> {
@@ -134,7 +143,7 @@ mod tests {
         let names =
             ["ACCESS_KEY_ID", "SECRET_ACCESS_KEY", "SESSION_TOKEN", "ENDPOINT_URL_S3", "REGION"];
         let variables = names.map(|name| (format!("AWS_{name}"), "env".to_owned()));
-        let (builder, _) = options.builder("b", variables.into_iter()).unwrap();
+        let (builder, ..) = options.builder("b", variables.into_iter()).unwrap();
         [Key::SecretAccessKey, Key::Token, Key::S3Endpoint, Key::Endpoint, Key::Region]
             .map(|key| builder.get_config_value(&key).unwrap_or_default())
     }
@@ -153,6 +162,29 @@ mod tests {
             is_virtual_hosted: Some(true),
             ..StoreOptions::default()
         };
-        assert_eq!(values(&options), ["secret", "", "", "http://b.localhost:1", "own"]);
+        assert_eq!(values(&options), ["", "", "", "http://b.localhost:1", "own"]);
+    }
+
+    #[test]
+    fn an_inherited_endpoint_without_tls_must_be_allowed() {
+        for (allow, expected) in
+            [("true", Ok(Some("true".to_owned()))), ("", Err("remote_storage_endpoint"))]
+        {
+            let variables = [
+                ("ACCESS_KEY_ID", "id"),
+                ("ENDPOINT_URL", "http://localhost:1"),
+                ("ALLOW_HTTP", allow),
+            ];
+            let built = StoreOptions::default().builder(
+                "b",
+                variables.map(|it| (format!("AWS_{}", it.0), it.1.to_owned())).into_iter(),
+            );
+            assert_eq!(
+                built
+                    .map(|it| it.1.get_config_value(&ClientConfigKey::AllowHttp))
+                    .map_err(|it| it.0),
+                expected
+            );
+        }
     }
 }

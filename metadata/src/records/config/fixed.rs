@@ -375,7 +375,8 @@ pub(super) const FIXED: &[NodeOption] = &[
         NodeValue::Text,
         NodeDefault::None,
         "File that contains ACCESS_KEY_ID:SECRET_ACCESS_KEY, or `instance` for the role of the \
-         instance, task or pod. Default: the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.",
+         instance, task or pod. Default: the variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. \
+         A directory needs files with those names, and may have AWS_SESSION_TOKEN.",
     ),
     fixed(
         "remote_storage_endpoint",
