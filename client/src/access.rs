@@ -123,6 +123,25 @@ impl Admin {
         Ok(self.ask("listing ACLs", Asked::ToTell, v1::ListAclsRequest {}, call).await?.acls)
     }
 
+    /// Returns this client's identity, and its rights on at most 1,000 resources.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no node responds.
+    pub async fn describe_caller(
+        &self,
+        resources: Vec<v1::AclResource>,
+    ) -> Result<v1::DescribeCallerResponse, ClientError> {
+        let call = async |to: Connection, request| to.access().describe_caller(request).await;
+        self.ask(
+            "reading the caller's rights",
+            Asked::ToTell,
+            v1::DescribeCallerRequest { resources },
+            call,
+        )
+        .await
+    }
+
     /// Checks whether a user is authorized for an operation, and returns the reason for the
     /// decision.
     ///

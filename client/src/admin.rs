@@ -283,7 +283,23 @@ impl Admin {
     ///
     /// Fails if no node can serve the request in time.
     pub async fn list_topics(&self) -> Result<Vec<v1::TopicSummary>, ClientError> {
-        self.topics(v1::ListTopicsRequest { local: false }).await
+        self.topics(v1::ListTopicsRequest::default()).await
+    }
+
+    /// Lists all topics with their options, and the cluster's defaults. Nodes before 0.5 omit both.
+    ///
+    /// # Errors
+    ///
+    /// Fails if no node can serve the request in time.
+    pub async fn list_topic_configs(&self) -> Result<v1::ListTopicsResponse, ClientError> {
+        let call = async |to: Connection, request| to.topics().list_topics(request).await;
+        self.ask(
+            "listing topics",
+            Asked::ToTell,
+            v1::ListTopicsRequest { local: false, with_configs: true },
+            call,
+        )
+        .await
     }
 
     /// Lists the topics known to the first node that responds. The result may be stale.
@@ -292,7 +308,7 @@ impl Admin {
     ///
     /// Fails if no node responds.
     pub async fn local_topics(&self) -> Result<Vec<v1::TopicSummary>, ClientError> {
-        self.topics(v1::ListTopicsRequest { local: true }).await
+        self.topics(v1::ListTopicsRequest { local: true, with_configs: false }).await
     }
 
     async fn topics(

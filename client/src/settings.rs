@@ -68,6 +68,33 @@ impl Admin {
         Ok(answer.ok().map(|answer| answer.options))
     }
 
+    /// Lists the quotas of client IDs and users.
+    ///
+    /// # Errors
+    ///
+    /// Fails with `ACCESS_DENIED` without `DescribeConfigs` on the cluster.
+    pub async fn list_quotas(&self) -> Result<Vec<v1::ClientQuota>, ClientError> {
+        let call = async |to: Connection, request| to.cluster().list_quotas(request).await;
+        Ok(self.ask("listing quotas", Asked::ToTell, v1::ListQuotasRequest {}, call).await?.quotas)
+    }
+
+    /// Replaces the quotas of one client ID or user.
+    ///
+    /// # Errors
+    ///
+    /// Fails with an error such as `INVALID_CONFIG`.
+    pub async fn set_quota(&self, quota: v1::ClientQuota) -> Result<(), ClientError> {
+        let call = async |to: Connection, request| to.cluster().set_quota(request).await;
+        self.ask(
+            "setting the quota",
+            Asked::ToChange,
+            v1::SetQuotaRequest { quota: Some(quota) },
+            call,
+        )
+        .await
+        .map(drop)
+    }
+
     /// Sets or removes options of the cluster or of one node. Running nodes apply the change
     /// immediately. Returns the options now set at that level.
     ///

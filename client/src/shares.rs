@@ -187,6 +187,21 @@ impl Admin {
         self.ask("changing the push", Asked::ToChange, request, call).await.map(drop)
     }
 
+    /// Validates push settings, and reports whether their secrets differ from the group's.
+    ///
+    /// # Errors
+    ///
+    /// As [`alter_push`](Self::alter_push).
+    pub async fn validate_push(
+        &self,
+        group: &str,
+        push: v1::Push,
+    ) -> Result<v1::ValidatePushResponse, ClientError> {
+        let request = v1::ValidatePushRequest { group: group.to_owned(), push: Some(push) };
+        let call = async |to: Connection, request| to.shares().validate_push(request).await;
+        self.ask("validating the push", Asked::ToTell, request, call).await
+    }
+
     /// Returns one page of the unfinished jobs that a share group has read in a partition.
     ///
     /// # Errors

@@ -139,6 +139,9 @@ macro_rules! service_client {
     };
 }
 
+/// The default of `Push::max_concurrency`.
+pub const DEFAULT_PUSH_CONCURRENCY: u32 = 16;
+
 /// Returns the scheme, host and port of a URL.
 #[must_use]
 pub fn url_origin(url: &str) -> String {

@@ -6,6 +6,7 @@ pub(crate) type Table = &'static [(&'static str, &'static [&'static str])];
 /// Folders or files whose code is a function of state and event.
 pub(crate) const PURE: &[&str] = &[
     "crates/access/src",
+    "crates/apply/src/core",
     "crates/coordinator/src/group/classic",
     "crates/filter/src",
     "crates/kafka/src",
@@ -162,17 +163,33 @@ pub(crate) const DEPENDENCIES: Table = &[
         "client",
         &["access", "commitlog", "grpc", "host", "input", "profiles", "proto", "tls", "trace"],
     ),
+    // It uses `coordinator` and `metadata` to parse and validate options as a node does.
+    (
+        "crates/apply",
+        &[
+            "access",
+            "client",
+            "coordinator",
+            "filter",
+            "host",
+            "input",
+            "metadata",
+            "proto",
+            "schemas",
+        ],
+    ),
     ("crates/backup", &["client", "commitlog", "host", "proto"]),
     (
         "crates/cli",
         &[
-            "access", "backup", "client", "filter", "host", "http-api", "input", "node",
+            "access", "apply", "backup", "client", "filter", "host", "http-api", "input", "node",
             "profiles", "proto", "schemas", "tls",
         ],
     ),
     (
         "chaos-tests",
         &[
+            "apply",
             "backup",
             "client",
             "commitlog",

@@ -6,6 +6,7 @@
 
 mod access;
 mod alarms;
+mod apply;
 mod autopilot;
 mod backup;
 mod bad_input;

@@ -77,7 +77,9 @@ impl RequestContext {
     pub(crate) fn share_user(&self) -> ShareUser {
         let (name, user) = (self.principal.name().to_owned(), self.principal.password_user());
         let created_at = user.and_then(|user| user.created_at);
-        ShareUser { name, host: self.host(), has_password: user.is_some(), created_at }
+        let host =
+            if self.principal.is_node() { Principal::NODE_HOST.to_owned() } else { self.host() };
+        ShareUser { name, host, has_password: user.is_some(), created_at }
     }
 
     /// The name of the listener that the client came through.

@@ -105,6 +105,8 @@ policies! { op =>
     v1::AlterConfigRequest: P::cluster(Operation::AlterConfigs), audited;
     AlterConfigs: P::PerResource, audited_inside;
     AlterQuota: P::cluster(Operation::AlterConfigs), audited;
+    v1::ListQuotasRequest: P::cluster(DescribeConfigs), not_audited;
+    v1::SetQuotaRequest: P::cluster(Operation::AlterConfigs), audited_inside;
     DescribeGroupConfig: P::group(DescribeConfigs, &op.group), not_audited;
     AlterGroupConfig: P::group(Operation::AlterConfigs, &op.group)
         .and_topics(Write, op.dead_letter_topic()), audited;
@@ -136,6 +138,7 @@ policies! { op =>
     ListUsers: P::cluster(Describe), not_audited;
     ListAcls: P::cluster(Describe), not_audited;
     v1::CheckAccessRequest: P::cluster(Describe), not_audited;
+    v1::DescribeCallerRequest: P::PerResource, not_audited;
     v1::AlterUserRequest: P::cluster(Alter), audited(
         "AlterUserRequest {{ name: {:?}, expected: {:?}, superuser: {:?}, passwords: {} new, {} forgotten }}",
         op.name, op.expected(), op.superuser, op.passwords.len(), op.forget.len()
@@ -207,6 +210,8 @@ policies! { op =>
     v1::BindShareGroupRequest: P::group(Alter, &op.group).and(P::topic(Read, &op.topic)), audited;
     // A new destination also needs Read on each of the group's topics.
     v1::AlterPushRequest: P::group(Alter, &op.group).and(P::group(Read, &op.group)), audited;
+    // It confirms a guess of the secrets.
+    v1::ValidatePushRequest: P::group(Alter, &op.group).and(P::group(Read, &op.group)), audited;
     v1::ListJobsRequest: P::group(Describe, &op.group).and(P::topic(Read, &op.topic)), not_audited;
     v1::RestoreShareGroupRequest: alter_share_group(&op.group, op.options.as_ref(), op.topics()),
         audited("RestoreShareGroupRequest {{ group: {:?}, options: {:?}, topics: {:?} }}",

@@ -5,6 +5,7 @@
 //! and a non-zero exit code on failure.
 
 mod acl;
+mod apply;
 mod backup;
 mod bench;
 mod bucket;
@@ -51,6 +52,8 @@ struct Cli {
 enum Command {
     Dev(dev::Args),
     Node(Box<node::Args>),
+    Apply(apply::Args),
+    Export(apply::Export),
     #[command(subcommand)]
     Topic(topic::Command),
     Produce(produce::Args),
@@ -96,6 +99,8 @@ fn main() -> ExitCode {
         match command {
             Command::Dev(args) => dev::run(args).await,
             Command::Node(args) => node::run(*args).await,
+            Command::Apply(args) => Box::pin(apply::run(args)).await,
+            Command::Export(args) => Box::pin(apply::export(args)).await,
             Command::Topic(args) => topic::run(args).await,
             Command::Produce(args) => produce::run(args).await,
             Command::Consume(args) => consume::run(args).await,

@@ -120,8 +120,8 @@ mod tests {
             InitTransactions PauseCommits Produce ProduceStream PromoteMirror PurgeTopic \
             ReassignPartitions \
             RedriveDeadLetters RemoveNode ReplaceDisk RestoreBucketTopic RestoreCluster \
-            RestoreOffsets RestoreShareGroup RestoreTopic RollBackMirror StartMoves UpgradeFeatures \
-            VerifyBucket VerifyMirror Work";
+            RestoreOffsets RestoreShareGroup RestoreTopic RollBackMirror SetQuota StartMoves UpgradeFeatures \
+            ValidatePush VerifyBucket VerifyMirror Work";
         assert_eq!(rejected.join(" "), writes);
     }
 

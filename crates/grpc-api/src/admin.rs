@@ -48,6 +48,8 @@ service! {
         start_moves(v1::StartMovesRequest) -> v1::StartMovesResponse;
         upgrade_features(v1::UpgradeFeaturesRequest) -> v1::UpgradeFeaturesResponse;
         alter_config(v1::AlterConfigRequest) -> v1::AlterConfigResponse;
+        list_quotas(v1::ListQuotasRequest) -> v1::ListQuotasResponse;
+        set_quota(v1::SetQuotaRequest) -> v1::SetQuotaResponse;
     ]
 
     async fn describe_config(
@@ -69,6 +71,7 @@ service! {
         export_access(v1::ExportAccessRequest) -> v1::ExportAccessResponse;
         import_access(v1::ImportAccessRequest) -> v1::ImportAccessResponse;
         check_access(v1::CheckAccessRequest) -> v1::CheckAccessResponse;
+        describe_caller(v1::DescribeCallerRequest) -> v1::DescribeCallerResponse;
     ]
 
     async fn list_users(

@@ -13,6 +13,7 @@ service! {
         alter_share_group(v1::AlterShareGroupRequest) -> v1::AlterShareGroupResponse;
         bind_share_group(v1::BindShareGroupRequest) -> v1::BindShareGroupResponse;
         alter_push(v1::AlterPushRequest) -> v1::AlterPushResponse;
+        validate_push(v1::ValidatePushRequest) -> v1::ValidatePushResponse;
         list_jobs(v1::ListJobsRequest) -> v1::ListJobsResponse;
         restore_share_group(v1::RestoreShareGroupRequest) -> v1::RestoreShareGroupResponse;
         cancel_jobs(v1::CancelJobsRequest) -> v1::CancelJobsResponse;

@@ -50,6 +50,17 @@ pub fn subject_path(route: &str, subject: &str) -> String {
     format!("/{route}/{}", utf8_percent_encode(subject, ESCAPED))
 }
 
+/// The schema type that a file's extension stands for.
+#[must_use]
+pub fn type_of_file(path: &Path) -> Option<&'static str> {
+    match &*path.extension()?.to_string_lossy().to_lowercase() {
+        "avsc" | "avro" => Some("avro"),
+        "proto" => Some("protobuf"),
+        "json" => Some("json"),
+        _ => None,
+    }
+}
+
 /// Returns `T` for the subjects `T-key` and `T-value`.
 #[must_use]
 pub fn subject_topic(subject: &str) -> Option<&str> {

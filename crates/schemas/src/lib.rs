@@ -17,7 +17,7 @@ mod schema;
 mod stack;
 mod validator;
 
-pub use client::{RegistryClient, check_url, subject_path, subject_topic};
+pub use client::{RegistryClient, check_url, subject_path, subject_topic, type_of_file};
 pub use copy::CopyPlan;
 pub use decoder::Decoder;
 pub use encoder::Encoder;

@@ -3744,6 +3744,7 @@ pub struct SharePushValue {
 pub struct ShareUser {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+    /// An IP address, or `node` for a caller with the identity of a node.
     #[prost(string, tag = "2")]
     pub host: ::prost::alloc::string::String,
     /// The user logged in with a password, so deleting the user ends a push.
@@ -3909,7 +3910,7 @@ pub struct ShareRequest {
     pub user: ::core::option::Option<ShareUser>,
     #[prost(
         oneof = "share_request::Request",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 13, 14, 15, 16, 17, 18, 22, 23"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 13, 14, 15, 16, 17, 18, 22, 23, 24"
     )]
     pub request: ::core::option::Option<share_request::Request>,
 }
@@ -3952,6 +3953,8 @@ pub mod share_request {
         Claim(super::ShareClaim),
         #[prost(message, tag = "23")]
         Redrive(super::ShareRedrive),
+        #[prost(message, tag = "24")]
+        ComparePush(super::super::super::v1::ValidatePushRequest),
     }
 }
 /// Ties an idempotency key to the records of its first request. `group` is a hash of the key.
@@ -4200,7 +4203,10 @@ pub struct ShareCancel {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareResponse {
-    #[prost(oneof = "share_response::Answer", tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(
+        oneof = "share_response::Answer",
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11"
+    )]
     pub answer: ::core::option::Option<share_response::Answer>,
 }
 /// Nested message and enum types in `ShareResponse`.
@@ -4230,6 +4236,8 @@ pub mod share_response {
         Claimed(bool),
         #[prost(uint64, tag = "10")]
         NextSequence(u64),
+        #[prost(message, tag = "11")]
+        PushCompared(super::super::super::v1::ValidatePushResponse),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -1877,6 +1877,23 @@ pub struct AlterPushResponse {
     pub header: ::core::option::Option<ResponseHeader>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ValidatePushRequest {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "2")]
+    pub push: ::core::option::Option<Push>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ValidatePushResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Each is false if the request omits that field.
+    #[prost(bool, tag = "2")]
+    pub changes_secrets: bool,
+    #[prost(bool, tag = "3")]
+    pub changes_headers: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListJobsRequest {
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
@@ -2398,6 +2415,17 @@ pub mod share_group_service_client {
             let path = "/ottla.v1.ShareGroupService/AlterPush";
             crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
+        /// Validates push settings, and compares their secrets with the group's. The group need not exist.
+        pub async fn validate_push(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ValidatePushRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ValidatePushResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.ShareGroupService/ValidatePush";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
         /// Lists the unfinished jobs that the group has read in one partition, without their records.
         pub async fn list_jobs(
             &mut self,
@@ -2525,6 +2553,14 @@ pub mod share_group_service_server {
             request: tonic::Request<super::AlterPushRequest>,
         ) -> std::result::Result<
             tonic::Response<super::AlterPushResponse>,
+            tonic::Status,
+        >;
+        /// Validates push settings, and compares their secrets with the group's. The group need not exist.
+        async fn validate_push(
+            &self,
+            request: tonic::Request<super::ValidatePushRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ValidatePushResponse>,
             tonic::Status,
         >;
         /// Lists the unfinished jobs that the group has read in one partition, without their records.
@@ -2742,6 +2778,13 @@ pub mod share_group_service_server {
                         max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
                     crate::unary::serve(config, req, &self.inner, |it, req| it.alter_push(req))
+                }
+                "/ottla.v1.ShareGroupService/ValidatePush" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.validate_push(req))
                 }
                 "/ottla.v1.ShareGroupService/ListJobs" => {
                     let config = crate::unary::ServerConfig {
@@ -3000,6 +3043,38 @@ pub struct ImportAccessResponse {
     /// Users that exist with other passwords or rights.
     #[prost(string, repeated, tag = "2")]
     pub kept_users: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeCallerRequest {
+    /// At most 1,000.
+    #[prost(message, repeated, tag = "1")]
+    pub resources: ::prost::alloc::vec::Vec<AclResource>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AclResource {
+    #[prost(enumeration = "ResourceKind", tag = "1")]
+    pub kind: i32,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeCallerResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub host: ::prost::alloc::string::String,
+    #[prost(bool, tag = "4")]
+    pub is_node: bool,
+    /// The caller logged in with a password.
+    #[prost(bool, tag = "5")]
+    pub has_password: bool,
+    /// For each resource, bit N is set if the `AclOperation` N is allowed.
+    #[prost(uint32, repeated, tag = "6")]
+    pub rights: ::prost::alloc::vec::Vec<u32>,
+    #[prost(uint32, tag = "7")]
+    pub feature_level: u32,
 }
 /// Enum values in this file match Kafka's protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -3395,6 +3470,17 @@ pub mod access_service_client {
             let path = "/ottla.v1.AccessService/CheckAccess";
             crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
+        /// Returns the caller's identity and rights. Needs no permission.
+        pub async fn describe_caller(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeCallerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeCallerResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.AccessService/DescribeCaller";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
     }
 }
 /// Generated server implementations.
@@ -3470,6 +3556,14 @@ pub mod access_service_server {
             request: tonic::Request<super::CheckAccessRequest>,
         ) -> std::result::Result<
             tonic::Response<super::CheckAccessResponse>,
+            tonic::Status,
+        >;
+        /// Returns the caller's identity and rights. Needs no permission.
+        async fn describe_caller(
+            &self,
+            request: tonic::Request<super::DescribeCallerRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeCallerResponse>,
             tonic::Status,
         >;
     }
@@ -3606,6 +3700,13 @@ pub mod access_service_server {
                         max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
                     crate::unary::serve(config, req, &self.inner, |it, req| it.check_access(req))
+                }
+                "/ottla.v1.AccessService/DescribeCaller" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.describe_caller(req))
                 }
                 _ => {
                     Box::pin(async move {
@@ -4362,6 +4463,34 @@ pub struct ReadRegistryResponse {
     #[prost(string, tag = "3")]
     pub body: ::prost::alloc::string::String,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ClientQuota {
+    /// A client ID, `user:NAME` or `user:NAME/client:ID`.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// By name, such as `producer_byte_rate`. 0 means unlimited.
+    #[prost(map = "string, uint64", tag = "2")]
+    pub rates: ::std::collections::HashMap<::prost::alloc::string::String, u64>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListQuotasRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListQuotasResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub quotas: ::prost::alloc::vec::Vec<ClientQuota>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SetQuotaRequest {
+    #[prost(message, optional, tag = "1")]
+    pub quota: ::core::option::Option<ClientQuota>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetQuotaResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+}
 /// The source of a value, in increasing order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -4803,6 +4932,28 @@ pub mod cluster_service_client {
             let path = "/ottla.v1.ClusterService/AlterConfig";
             crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
+        /// Lists the entries of `client_quotas`.
+        pub async fn list_quotas(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListQuotasRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQuotasResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.ClusterService/ListQuotas";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
+        /// Replaces the quotas of one client ID or user, and keeps concurrent changes to others.
+        pub async fn set_quota(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetQuotaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetQuotaResponse>,
+            tonic::Status,
+        > {
+            let path = "/ottla.v1.ClusterService/SetQuota";
+            crate::unary::call(&mut self.inner, path, request.into_request()).await
+        }
     }
 }
 /// Generated server implementations.
@@ -4958,6 +5109,22 @@ pub mod cluster_service_server {
             request: tonic::Request<super::AlterConfigRequest>,
         ) -> std::result::Result<
             tonic::Response<super::AlterConfigResponse>,
+            tonic::Status,
+        >;
+        /// Lists the entries of `client_quotas`.
+        async fn list_quotas(
+            &self,
+            request: tonic::Request<super::ListQuotasRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListQuotasResponse>,
+            tonic::Status,
+        >;
+        /// Replaces the quotas of one client ID or user, and keeps concurrent changes to others.
+        async fn set_quota(
+            &self,
+            request: tonic::Request<super::SetQuotaRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetQuotaResponse>,
             tonic::Status,
         >;
     }
@@ -5158,6 +5325,20 @@ pub mod cluster_service_server {
                         max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
                     };
                     crate::unary::serve(config, req, &self.inner, |it, req| it.alter_config(req))
+                }
+                "/ottla.v1.ClusterService/ListQuotas" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.list_quotas(req))
+                }
+                "/ottla.v1.ClusterService/SetQuota" => {
+                    let config = crate::unary::ServerConfig {
+                        compression: (self.accept_compression_encodings, self.send_compression_encodings),
+                        max_bytes: (self.max_decoding_message_size, self.max_encoding_message_size),
+                    };
+                    crate::unary::serve(config, req, &self.inner, |it, req| it.set_quota(req))
                 }
                 _ => {
                     Box::pin(async move {
@@ -6782,6 +6963,9 @@ pub struct ListTopicsRequest {
     /// Responds immediately from local, possibly stale metadata, even without a quorum.
     #[prost(bool, tag = "1")]
     pub local: bool,
+    /// Also returns the options of all topics.
+    #[prost(bool, tag = "2")]
+    pub with_configs: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListTopicsResponse {
@@ -6789,8 +6973,14 @@ pub struct ListTopicsResponse {
     pub header: ::core::option::Option<ResponseHeader>,
     #[prost(message, repeated, tag = "2")]
     pub topics: ::prost::alloc::vec::Vec<TopicSummary>,
+    /// With `with_configs`: the topic options that are set on the cluster.
+    #[prost(map = "string, string", tag = "3")]
+    pub default_configs: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TopicSummary {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
@@ -6807,6 +6997,15 @@ pub struct TopicSummary {
     /// Set while the topic is being restored.
     #[prost(message, optional, tag = "6")]
     pub restore: ::core::option::Option<TopicRestore>,
+    /// With `with_configs`: the options that are set on the topic.
+    #[prost(map = "string, string", tag = "7")]
+    pub configs: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        ::prost::alloc::string::String,
+    >,
+    /// A mirror copies the topic from another cluster.
+    #[prost(bool, tag = "8")]
+    pub is_mirrored: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DescribeTopicRequest {

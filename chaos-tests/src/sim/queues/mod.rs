@@ -3,6 +3,7 @@
 //! them, two queues have slow, stalled and failing workers and receivers.
 
 mod accounts;
+mod declarations;
 mod isolation;
 mod ledger;
 mod participants;

@@ -66,7 +66,12 @@ pub(super) async fn run(shared: &Shared, plan: Plan, rng: StdRng) -> anyhow::Res
     let workers = try_join_all(queues().map(|queue| run.work(queue).boxed_local()));
     let redrives = try_join_all(queues().map(|queue| run.redrive(queue).boxed_local()));
     let operator = async {
-        tokio::try_join!(run.produce().boxed_local(), run.change_topics().boxed_local())?;
+        let declarations = super::declarations::run(run.client.admin()).boxed_local();
+        tokio::try_join!(
+            run.produce().boxed_local(),
+            run.change_topics().boxed_local(),
+            declarations
+        )?;
         // Letters that no longer fit were skipped, and return now.
         retry("raising the limit", async || {
             run.configure(&[("max.message.bytes", "100000")]).await

@@ -223,6 +223,8 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
         ("ottla.v1.ClusterService/StartMoves", nothing(), cluster(O::Alter)),
         ("ottla.v1.ClusterService/UpgradeFeatures", nothing(), cluster(O::Alter)),
         ("ottla.v1.ClusterService/DescribeConfig", nothing(), cluster(O::DescribeConfigs)),
+        ("ottla.v1.ClusterService/ListQuotas", nothing(), cluster(O::DescribeConfigs)),
+        ("ottla.v1.ClusterService/SetQuota", nothing(), cluster(O::AlterConfigs)),
         ("ottla.v1.ClusterService/AlterConfig", nothing(), cluster(O::AlterConfigs)),
         (
             "ottla.v1.GroupService/FindCoordinator",
@@ -300,6 +302,11 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
             Needs::GroupAnd(O::Alter, (O::Read, K::Topic)),
         ),
         (
+            "ottla.v1.ShareGroupService/ValidatePush",
+            body(v1::ValidatePushRequest { group: name(), push: None }),
+            Needs::GroupAnd(O::Alter, (O::Read, K::Group)),
+        ),
+        (
             "ottla.v1.ShareGroupService/AlterPush",
             body(v1::AlterPushRequest { group: name(), ..Default::default() }),
             Needs::GroupAnd(O::Alter, (O::Read, K::Group)),
@@ -334,6 +341,7 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
         ("ottla.v1.AccessService/DeleteUser", nothing(), cluster(O::Alter)),
         ("ottla.v1.AccessService/ListUsers", nothing(), cluster(O::Describe)),
         ("ottla.v1.AccessService/AlterAcls", nothing(), cluster(O::Alter)),
+        ("ottla.v1.AccessService/DescribeCaller", nothing(), Nothing),
         ("ottla.v1.AccessService/ListAcls", nothing(), cluster(O::Describe)),
         ("ottla.v1.AccessService/CheckAccess", nothing(), cluster(O::Describe)),
         ("ottla.v1.MirrorService/CreateMirror", nothing(), cluster(O::Alter)),

@@ -1,6 +1,7 @@
 //! Access control: who may call what, by every protocol. A call that is missing in the tables
 //! fails the tests, so that no new one is forgotten.
 
+mod apply;
 mod audit;
 mod grpc;
 mod identities;

@@ -79,6 +79,36 @@ impl Operation for DeleteAcls<'_> {
     }
 }
 
+impl Operation for v1::DescribeCallerRequest {
+    type Response = v1::DescribeCallerResponse;
+
+    async fn execute(
+        self,
+        Call { broker, context, deadline }: Call<'_>,
+    ) -> Result<Self::Response, ApiError> {
+        if self.resources.len() > MAX_ACLS_AT_ONCE {
+            return Err(ApiError::invalid(format!(
+                "a request may name {MAX_ACLS_AT_ONCE} resources"
+            )));
+        }
+        let (image, principal) =
+            (broker.metadata.current_image(deadline).await?, context.principal());
+        let rights = |it: &v1::AclResource| {
+            resource_kind(it.kind)
+                .map(|kind| u32::from(context.rights(Resource { kind, name: &it.name }).bits()))
+        };
+        Ok(v1::DescribeCallerResponse {
+            header: broker.header(),
+            user: principal.name().to_owned(),
+            host: principal.host().to_owned(),
+            is_node: principal.is_node(),
+            has_password: principal.password_user().is_some(),
+            rights: self.resources.iter().map(rights).collect::<Result<_, _>>()?,
+            feature_level: image.feature_level.0.into(),
+        })
+    }
+}
+
 /// The audit entry of a change, which names every ACL.
 pub(crate) fn describe_change(request: &v1::AlterAclsRequest) -> String {
     let list = |acls: &[v1::Acl]| -> Vec<String> {

@@ -3,15 +3,13 @@
 use super::cluster::QUORUM_TIMEOUT;
 use super::{check_topic_name, settings, unknown_topic};
 use crate::operation::{Call, Operation};
-use crate::quotas::{ClientQuotas, Quota};
 use crate::{Broker, Topic};
-use ottla_metadata::controller::Precondition;
 use ottla_metadata::image::Image;
 use ottla_metadata::records::{
-    ConfigResource, FeatureLevel, KEY_OPTIONS, KEY_PARTITIONER, OptionEntry, TopicConfig,
-    TopicSource, is_discardable, is_kafka_option, is_schema_option,
+    FeatureLevel, KEY_OPTIONS, KEY_PARTITIONER, OptionEntry, TopicConfig, TopicSource,
+    is_discardable, is_kafka_option, is_schema_option,
 };
-use ottla_proto::v1::{self, ConfigSource, ErrorReason};
+use ottla_proto::v1::{self, ConfigSource};
 use ottla_proto::{ApiError, NodeId};
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -243,63 +241,6 @@ fn find_topic<'a>(image: &'a Image, name: &str) -> Result<&'a Arc<Topic>, ApiErr
     image
         .topic_by_name(name)
         .ok_or_else(|| check_topic_name(name).err().unwrap_or_else(|| unknown_topic(name)))
-}
-
-pub struct DescribeQuotas;
-
-impl Operation for DescribeQuotas {
-    type Response = ClientQuotas;
-
-    async fn execute(self, Call { broker, .. }: Call<'_>) -> Result<Self::Response, ApiError> {
-        Ok(client_quotas(broker, &broker.metadata.image()))
-    }
-}
-
-/// Changes the quotas of one client id or user, and leaves the others as they are.
-#[derive(Debug)]
-pub struct AlterQuota {
-    pub id: String,
-    /// `None` removes a quota, and 0 means unlimited.
-    pub changes: Vec<(Quota, Option<u64>)>,
-    pub validate_only: bool,
-}
-
-impl Operation for AlterQuota {
-    type Response = ();
-
-    async fn execute(
-        self,
-        Call { broker, deadline, .. }: Call<'_>,
-    ) -> Result<Self::Response, ApiError> {
-        let _exclusive = broker.config_changes.lock().await;
-        // Compare and swap: another node may change the quotas of other clients concurrently.
-        let mut image = broker.metadata.image();
-        loop {
-            let mut quotas = client_quotas(broker, &image);
-            self.changes.iter().for_each(|&(quota, rate)| quotas.set(&self.id, quota, rate));
-            let request = v1::AlterConfigRequest {
-                set: [("client_quotas".to_owned(), quotas.to_string())].into(),
-                validate_only: self.validate_only,
-                ..Default::default()
-            };
-            let base = Precondition::client_quotas(&image);
-            let error =
-                match broker.metadata.administer_if(request, Some(base.clone()), deadline).await {
-                    Err(error) if error.reason == ErrorReason::InvalidRequest => error,
-                    result => return result.map(drop),
-                };
-            image = broker.metadata.current_image(deadline).await?;
-            if Precondition::client_quotas(&image) == base {
-                return Err(error);
-            }
-        }
-    }
-}
-
-/// The quotas of the cluster, or else those of this node's configuration.
-fn client_quotas(broker: &Broker, image: &Image) -> ClientQuotas {
-    let set = image.settings_of(ConfigResource::Cluster).nodes.client_quotas.clone();
-    set.unwrap_or_else(|| broker.quotas.in_force())
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ mod forecast;
 mod health;
 mod metadata;
 pub(crate) mod monitors;
+mod quotas;
 mod reassignments;
 mod redundancy;
 mod resources;
@@ -22,8 +23,7 @@ pub(crate) use access::describe_change;
 pub use access::{CreateAcls, DeleteAcls, ListAcls, ListUsers};
 pub use cluster::DescribeLogDirs;
 pub use configs::{
-    AlterConfigs, AlterQuota, ConfigEdit, ConfigTarget, DescribeNodeConfig, DescribeQuotas,
-    DescribeTopicConfig,
+    AlterConfigs, ConfigEdit, ConfigTarget, DescribeNodeConfig, DescribeTopicConfig,
 };
 pub use metadata::MetadataWatch;
 pub use ottla_metadata::access_wire::acl_to_wire;
@@ -32,6 +32,7 @@ pub use ottla_metadata::records::{
     MAX_MAX_MESSAGE_BYTES, MIN_MAX_MESSAGE_BYTES, MIN_SEGMENT_BYTES, OptionEntry, TopicSource,
     ignored_option, node_option, topic_options,
 };
+pub use quotas::{AlterQuota, DescribeQuotas};
 pub use reassignments::{ListAssignments, MoveReplicas};
 pub use resources::{ConfigResources, ListConfigResources};
 pub use settings::NodeSettings;

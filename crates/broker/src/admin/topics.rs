@@ -10,7 +10,7 @@ use crate::{Catalog, Topic};
 use ottla_access::{Operation::Describe, Resource};
 use ottla_metadata::controller::Precondition;
 use ottla_metadata::image::Image;
-use ottla_metadata::records::{OptionEntry, TopicSource};
+use ottla_metadata::records::{ConfigResource, OptionEntry, TopicConfig, TopicSource};
 use ottla_proto::v1::{self, ErrorReason as R, topic_option::Source};
 use ottla_proto::{ApiError, TopicId, is_internal_topic};
 use std::sync::Arc;
@@ -57,6 +57,9 @@ impl Operation for v1::ListTopicsRequest {
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let image = call.broker.image(self.local, call.deadline).await?;
+        let configs = |config: &TopicConfig| {
+            self.with_configs.then(|| config.set_options()).into_iter().flatten().collect()
+        };
         let topics = image
             .topic_ids
             .values()
@@ -66,6 +69,8 @@ impl Operation for v1::ListTopicsRequest {
                 name: topic.name.clone(),
                 topic_id: topic.id.to_wire().into(),
                 partitions: topic.partitions,
+                configs: configs(&topic.config),
+                is_mirrored: image.mirrors.following(topic.id).is_some(),
                 restore: image.restore_of(topic.id).map(Into::into),
                 replication_factor: image
                     .partitions_of(topic.id)
@@ -78,7 +83,8 @@ impl Operation for v1::ListTopicsRequest {
                     .map(|it| it as u32),
             })
             .collect();
-        Ok(v1::ListTopicsResponse { header: call.broker.header(), topics })
+        let default_configs = configs(&image.settings_of(ConfigResource::Cluster).topics);
+        Ok(v1::ListTopicsResponse { header: call.broker.header(), topics, default_configs })
     }
 }
 

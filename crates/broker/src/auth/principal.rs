@@ -61,6 +61,9 @@ static UNAUTHENTICATED: LazyLock<Arc<Principal>> =
     LazyLock::new(|| Arc::new(Principal::new(ANONYMOUS, "", Proof::Connection)));
 
 impl Principal {
+    /// Replaces the IP address of a stored caller that was a node, and so has no ACLs.
+    pub(crate) const NODE_HOST: &str = "node";
+
     pub(super) fn new(name: &str, host: impl ToString, proof: Proof) -> Self {
         let quota_name =
             (name != ANONYMOUS).then(|| format!("{}{name}", ClientQuotas::USER).into());
@@ -75,7 +78,7 @@ impl Principal {
 
     /// A user on whose behalf this node works after the user's request has ended.
     pub(crate) fn delegated(name: &str, host: &str) -> Self {
-        Self::new(name, host, Proof::Connection)
+        Self::new(name, host, if host == Self::NODE_HOST { Proof::Node } else { Proof::Connection })
     }
 
     /// Like [`Self::delegated`], for a user with a password. Returns `None` if it was deleted.

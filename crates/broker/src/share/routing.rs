@@ -66,6 +66,19 @@ impl Operation for v1::AlterPushRequest {
     }
 }
 
+impl Operation for v1::ValidatePushRequest {
+    type Response = v1::ValidatePushResponse;
+
+    async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        self.push
+            .iter()
+            .try_for_each(&call.broker.settings.check_push)
+            .map_err(|why| ApiError::new(R::InvalidConfig, why))?;
+        let compared = send(call, &self.group.clone(), self).await?;
+        Ok(v1::ValidatePushResponse { header: call.broker.header(), ..compared })
+    }
+}
+
 impl Operation for v1::ListJobsRequest {
     type Response = v1::ListJobsResponse;
 

@@ -6,6 +6,7 @@ use crate::Broker;
 use crate::auth::Permission;
 use crate::operation::{Call, Operation as _};
 use ottla_access::Operation::Read;
+use ottla_coordinator::share::MAX_FILTERS;
 use ottla_coordinator::share::{Alter, LEASES_MS};
 use ottla_filter::Filter;
 use ottla_metadata::controller::check_topic_name;
@@ -13,9 +14,6 @@ use ottla_proto::{ApiError, v1};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-
-/// The filters in one request.
-const MAX_FILTERS: usize = 1_000;
 
 /// Rejects invalid filters before they cost the coordinator anything.
 pub(super) fn check_filters<'a>(

@@ -9,7 +9,7 @@ use futures::future::{FutureExt, select_all};
 use ottla_cli::failure::diagnose;
 use ottla_cli::local::{Cluster, Layout, Plan, Process, healthy, ports};
 use ottla_cli::output::{self, Format};
-use ottla_client::{Credentials, DEFAULT_BOOTSTRAP};
+use ottla_client::{ClientOptions, Credentials, DEFAULT_BOOTSTRAP, HostPort};
 use serde_json::json;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -59,6 +59,14 @@ pub(crate) struct Args {
     #[arg(long)]
     secure: bool,
 
+    /// Apply this file or directory, as `ottla apply` does, before the cluster is ready. May be repeated.
+    #[arg(long, value_name = "PATH")]
+    apply: Vec<PathBuf>,
+
+    /// As in `ottla apply`.
+    #[arg(long, value_name = "NAME[,…]", value_delimiter = ',', requires = "apply")]
+    allow: Vec<String>,
+
     /// Restart nodes automatically when they exit.
     #[arg(long)]
     restart: bool,
@@ -80,6 +88,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
     if args.fixture {
         fixture::check_options()?;
     }
+    let documents = (!args.apply.is_empty()).then(|| ottla_apply::load(&args.apply)).transpose()?;
     let temporary = args
         .fixture
         .then(|| TempDir::with_prefix("ottla-"))
@@ -94,7 +103,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let plan = if args.any_port || args.fixture { plan } else { ports::standard(plan)? };
     // Each node is another process of this binary.
     let program = std::env::current_exe().context("cannot locate the current executable")?;
-    let mut dev = Dev { args, cluster: Cluster::start(program, layout, plan)? };
+    let mut dev = Dev { args, documents, cluster: Cluster::start(program, layout, plan)? };
     let outcome = tokio::select! {
         outcome = dev.supervise() => outcome,
         () = stop.received() => Ok(()),
@@ -127,6 +136,7 @@ fn plan(args: &Args, layout: &Layout) -> anyhow::Result<Plan> {
 
 struct Dev {
     args: Args,
+    documents: Option<ottla_apply::Documents>,
     cluster: Cluster,
 }
 
@@ -159,6 +169,21 @@ impl Dev {
             secure::introduce(&self.cluster.layout, &bootstrap, self.args.format).await?;
         } else if bootstrap != DEFAULT_BOOTSTRAP && self.args.format == Format::Text {
             output::line(&format!("to connect, run: export OTTLA_BOOTSTRAP={bootstrap}"))?;
+        }
+        if let Some(documents) = &self.documents {
+            let admin = reach
+                .connect(&HostPort::parse_list(&bootstrap)?, ClientOptions::default())
+                .await?
+                .admin();
+            let nodes = self.cluster.plan.nodes.len() as u32;
+            Box::pin(crate::apply::set_up(
+                &admin,
+                documents,
+                nodes,
+                &self.args.allow,
+                self.args.format,
+            ))
+            .await?;
         }
         match self.args.format {
             Format::Text => {

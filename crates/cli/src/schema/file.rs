@@ -44,13 +44,10 @@ fn reference(text: &str) -> Result<Value, String> {
 
 impl Args {
     fn body(&self) -> anyhow::Result<Value> {
-        let extension = self.file.extension().map(|it| it.to_string_lossy().to_lowercase());
-        let schema_type = match (&self.schema_type, extension.as_deref()) {
-            (Some(name), _) => name,
-            (None, Some("avsc" | "avro")) => "avro",
-            (None, Some("proto")) => "protobuf",
-            (None, Some("json")) => "json",
-            _ => bail!("the schema type of {} is unknown: set --type", self.file.display()),
+        let Some(schema_type) =
+            self.schema_type.as_deref().or(ottla_schemas::type_of_file(&self.file))
+        else {
+            bail!("the schema type of {} is unknown: set --type", self.file.display())
         };
         let schema = self.read().with_context(|| self.file.display().to_string())?;
         Ok(

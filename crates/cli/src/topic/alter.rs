@@ -62,7 +62,7 @@ pub(crate) struct Alter {
     #[arg(long, group = "change", conflicts_with_all = ["configs", "delete_configs", "partitions", "replication_factor", "dry_run"])]
     abandon_restore: bool,
 
-    /// Validate the changes without applying them.
+    /// Validate the changes, and show the old values and the affected records, without applying them.
     #[arg(long)]
     dry_run: bool,
 
@@ -85,35 +85,59 @@ pub(super) async fn run(admin: &Admin, args: Alter, format: Format) -> anyhow::R
         )?);
     }
     if let Some(partitions) = args.partitions {
-        return grow(admin, &args, partitions, format).await;
+        return grow(admin, &args, partitions).await;
     }
     if let Some(replicas) = args.replication_factor {
-        return replicate(admin, &args, replicas, format).await;
+        return replicate(admin, &args, replicas).await;
     }
     let change = TopicChange {
         set: each_once(args.configs.clone())?,
-        unset: args.delete_configs,
+        unset: args.delete_configs.clone(),
         validate_only: args.dry_run,
     };
     let topic = admin.alter_topic(&args.name, change).await?;
     warn_no_effect(&topic, &args.configs, format);
-    format.print(|| altered(&topic, args.dry_run), || to_json(&topic))?;
-    Ok(())
+    report(admin, &args, Some(&topic), altered(&topic, args.dry_run), to_json(&topic)).await
 }
 
-async fn grow(admin: &Admin, args: &Alter, partitions: u32, format: Format) -> anyhow::Result<()> {
+async fn report(
+    admin: &Admin,
+    args: &Alter,
+    planned: Option<&v1::TopicMetadata>,
+    mut text: String,
+    mut json: serde_json::Value,
+) -> anyhow::Result<()> {
+    if args.dry_run {
+        // AlterConfigs does not imply Describe.
+        match Box::pin(ottla_apply::preview_topic(
+            admin,
+            &args.name,
+            planned,
+            args.replication_factor,
+        ))
+        .await
+        {
+            Ok((fields, impacts)) => {
+                text += &crate::apply::details(&fields, &impacts);
+                (json["fields"], json["impacts"]) = (json!(fields), json!(impacts));
+            }
+            Err(error) => ottla_cli::failure::warn(
+                &format!("the affected records are unknown: {error}"),
+                args.connection.format,
+            ),
+        }
+    }
+    Ok(args.connection.format.print(|| text, || json)?)
+}
+
+async fn grow(admin: &Admin, args: &Alter, partitions: u32) -> anyhow::Result<()> {
     let grown = admin.create_partitions(&args.name, partitions, args.dry_run).await?;
     let mut json = to_json(&grown.topic);
     json["added"] = grown.added.into();
-    Ok(format.print(|| grown_text(&grown, args.dry_run), || json)?)
+    report(admin, args, Some(&grown.topic), grown_text(&grown, args.dry_run), json).await
 }
 
-async fn replicate(
-    admin: &Admin,
-    args: &Alter,
-    replicas: u32,
-    format: Format,
-) -> anyhow::Result<()> {
+async fn replicate(admin: &Admin, args: &Alter, replicas: u32) -> anyhow::Result<()> {
     let goal =
         Goal::ReplicationFactor(ReplicationFactor { topic: args.name.clone(), factor: replicas });
     let started = admin.start_moves(goal.clone(), args.dry_run).await?;
@@ -127,9 +151,8 @@ async fn replicate(
     }
     let what = if args.dry_run { "would have" } else { "has" };
     let each = count(replicas.into(), "replica");
-    let text = || format!("topic {} {what} {each} of each partition", args.name);
-    format.print(text, || json!({ "moves": moves::to_json(&started.moves) }))?;
-    Ok(())
+    let text = format!("topic {} {what} {each} of each partition", args.name);
+    report(admin, args, None, text, json!({ "moves": moves::to_json(&started.moves) })).await
 }
 
 fn grown_text(grown: &Grown, dry_run: bool) -> String {

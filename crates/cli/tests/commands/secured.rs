@@ -93,6 +93,9 @@ const COMMANDS: &[(&str, &str)] = &[
         "schema copy --from https://$REST --registry-ca dev/certs/ca.pem --registry-credentials login",
         "1 subject",
     ),
+    ("apply cluster.toml --dry-run", "!+ request_rate = 5"),
+    ("apply cluster.toml", "made 1 change"),
+    ("export", "[quotas.batch]\nrequest_rate = 5"),
     ("schema delete jobs-value", "jobs-value: 1"),
     ("topic alter jobs --config remote.storage.enable=true", "jobs"),
     ("bucket flush", "has all positions"),
@@ -224,6 +227,7 @@ async fn every_command_works_on_a_secured_cluster() -> anyhow::Result<()> {
     std::fs::write(dir.path().join("input"), "one\ntwo\n")?;
     let password = std::fs::read_to_string(field("password_file"))?;
     std::fs::write(dir.path().join("schema.avsc"), "\u{feff}\"int\"\r\n")?;
+    std::fs::write(dir.path().join("cluster.toml"), "quotas.batch.request_rate = 5")?;
     std::fs::write(dir.path().join("login"), format!("admin:{password}"))?;
     let properties = format!(
         "security.protocol=SASL_SSL\nssl.ca.location=dev/certs/ca.pem\n\

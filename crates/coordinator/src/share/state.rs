@@ -21,10 +21,6 @@ use prost::Message as _;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-/// The default for a group with push: twelve attempts while the default backoff doubles, and then
-/// one per hour for three days.
-const PUSH_DELIVERIES: u32 = 84;
-
 /// A new coordinator learns of all connected workers within this time.
 const REJOIN_MS: Millis = 30_000;
 
@@ -203,11 +199,10 @@ impl<T> Entry<T> {
             ShareRecord::Queue(..) | ShareRecord::Forgotten(_) => {}
         }
         if matches!(record, ShareRecord::Options(_) | ShareRecord::Push(_)) {
-            let mut options = self.set.clone().unwrap_or_default();
-            options.max_deliveries =
-                options.max_deliveries.or(self.push.as_ref().map(|_| PUSH_DELIVERIES));
+            let options =
+                GroupOptions::in_force(self.set.clone().unwrap_or_default(), self.push.is_some());
             // They were checked before they were written.
-            self.group.set_options(GroupOptions::of(&options).unwrap_or_default(), now);
+            self.group.set_options(options.unwrap_or_default(), now);
         }
     }
 

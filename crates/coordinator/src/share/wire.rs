@@ -120,6 +120,9 @@ impl Coordinator for ShareCoordinator {
             }
             Kind::Bind(bind) => Some(Answer::Bound(bind.execute(self, id, deadline).await?)),
             Kind::AlterPush(push) => push.execute(self, id, deadline).await.map(|()| None)?,
+            Kind::ComparePush(push) => {
+                Some(Answer::PushCompared(push.execute(self, id, deadline).await?))
+            }
             Kind::ListJobs(list) => Some(Answer::Jobs(list.execute(self, id, deadline).await?)),
             Kind::Restore(request) => {
                 Restore { request, user }.execute(self, id, deadline).await.map(|()| None)?
@@ -402,6 +405,8 @@ macro_rules! wire_requests {
 wire_requests! {
     Bind(wire::ShareBind): Shard::bind => v1::BindShareGroupResponse, Some(Answer::Bound(it)) => it;
     AlterPush(wire::ShareAlterPush): Shard::alter_push => (), None => ();
+    ComparePush(v1::ValidatePushRequest): Shard::compare_push => v1::ValidatePushResponse,
+        Some(Answer::PushCompared(it)) => it;
     ListJobs(wire::ShareListJobs): Shard::list_jobs => v1::ListJobsResponse,
         Some(Answer::Jobs(it)) => it;
     Redrive(wire::ShareRedrive): Shard::redrive => u64, Some(Answer::NextSequence(it)) => it;

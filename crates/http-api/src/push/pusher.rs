@@ -12,8 +12,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-const DEFAULT_CONCURRENCY: u32 = 16;
-
 /// For calls to the coordinator.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -42,7 +40,8 @@ async fn work(
     let sender = Arc::new(Sender::new(Arc::clone(egress), &settings).await?);
     let worker =
         Arc::new(target.worker(Instant::now() + TIMEOUT).await.map_err(|error| error.message)?);
-    let concurrency = settings.max_concurrency.unwrap_or(DEFAULT_CONCURRENCY) as usize;
+    let concurrency =
+        settings.max_concurrency.unwrap_or(ottla_proto::DEFAULT_PUSH_CONCURRENCY) as usize;
     let mut pusher = Pusher {
         target,
         sender,

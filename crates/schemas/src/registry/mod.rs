@@ -13,6 +13,7 @@ mod record;
 mod register;
 mod request;
 mod routes;
+mod sandbox;
 mod settings;
 mod state;
 mod submission;
@@ -27,6 +28,7 @@ pub use ids::Origin;
 pub use record::Record;
 pub use request::Request;
 pub(crate) use request::check_subject;
+pub use sandbox::Sandbox;
 pub use state::State;
 
 pub const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";

@@ -45,7 +45,10 @@ impl Context<'_> {
             self.state.settings(subject).config.is_some(),
             (Code::ConfigNotFound, "compatibility"),
         )?;
-        Ok(self.state.config(subject).to_response())
+        Ok(match self.request.flag("own") {
+            true => json!(self.state.settings(subject).config.unwrap_or_default()),
+            false => self.state.config(subject).to_response(),
+        })
     }
 
     pub(super) fn set_config(&self, subject: &str) -> Result<Outcome> {
@@ -58,18 +61,19 @@ impl Context<'_> {
         let is_only_writer = !subject.is_empty()
             && !self.caller.has(right(subject))
             && self.caller.has(Right::Register(subject));
-        if is_only_writer && change.clone().or(&in_force) == in_force {
+        let replaces = self.request.flag("own");
+        if is_only_writer && !replaces && change.clone().or(&in_force) == in_force {
             return Ok(Outcome::new(&body, []));
         }
         self.require(right(subject))?;
         self.state.check_writable(subject)?;
         self.state.check_space()?;
         let Settings { config, mode } = self.state.settings(subject);
-        Ok(self.store(
-            subject,
-            Settings { config: Some(change.or(&config.unwrap_or_default())), mode },
-            &body,
-        ))
+        let config = match replaces {
+            true => Some(change).filter(|it| *it != Config::default()),
+            false => Some(change.or(&config.unwrap_or_default())),
+        };
+        Ok(self.store(subject, Settings { config, mode }, &body))
     }
 
     pub(super) fn delete_config(&self, subject: &str) -> Result<Outcome> {

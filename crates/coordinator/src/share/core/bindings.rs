@@ -4,6 +4,12 @@
 use ottla_filter::Filter;
 use ottla_proto::{ApiError, Offset, v1};
 
+/// The encoded size of a group's bindings, including those that only apply to its backlog.
+pub const MAX_BINDINGS_BYTES: usize = 256 * 1024;
+
+/// The filters in one request.
+pub const MAX_FILTERS: usize = 1_000;
+
 /// Where a partition's queue reads next, and where its log ends.
 pub(crate) type Position = (Offset, Offset);
 

@@ -44,6 +44,7 @@ mod subscription;
 mod tests;
 mod timing;
 
+pub use bindings::{MAX_BINDINGS_BYTES, MAX_FILTERS};
 pub use death::Death;
 pub use fence::Fence;
 pub use group::{AcquiredRecord, Group, Member};

@@ -129,6 +129,10 @@ pub const LEASES_MS: RangeInclusive<u32> = 1_000..=86_400_000;
 /// How often a job may be delivered.
 const DELIVERIES: RangeInclusive<u32> = 1..=1_000;
 
+/// The default for a group with push: twelve attempts while the default backoff doubles, and then
+/// one per hour for three days.
+const PUSH_DELIVERIES: u32 = 84;
+
 /// Longest pause before a job is tried again: a week.
 const MAX_PAUSE_MS: u32 = 7 * 86_400_000;
 
@@ -210,6 +214,15 @@ impl GroupOptions {
             begins_at_end: set.begins_at_end.unwrap_or(false),
             begin_within_ms: set.begin_within_ms(),
         })
+    }
+
+    /// Like [`Self::of`], with the defaults that depend on a push.
+    ///
+    /// # Errors
+    /// An option is out of range.
+    pub fn in_force(mut set: v1::ShareGroupOptions, has_push: bool) -> Result<Self, String> {
+        set.max_deliveries = set.max_deliveries.or(has_push.then_some(PUSH_DELIVERIES));
+        Self::of(&set)
     }
 
     /// All options, for people.

@@ -5,7 +5,7 @@ use super::reads::discard_reads;
 use super::{PendingFetch, ShareShard};
 use crate::group::consumer::GroupId;
 use crate::runtime::WriteBatch;
-use crate::share::core::{Millis, ShareRecord, bindings};
+use crate::share::core::{MAX_BINDINGS_BYTES, Millis, ShareRecord, bindings};
 use crate::share::requests::Subscribe;
 use crate::share::requests::read_partition;
 use crate::share::state::{Entry, PARKED_PREFIX, needs_level_5};
@@ -15,9 +15,7 @@ use ottla_proto::internal::v1 as wire;
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, TopicId};
 use prost::Message as _;
-
-/// The encoded size of a group's bindings, including those that only apply to its backlog.
-const MAX_BINDINGS_BYTES: usize = 256 * 1024;
+use subtle::ConstantTimeEq as _;
 
 type Result<T> = std::result::Result<T, ApiError>;
 
@@ -112,6 +110,24 @@ impl ShareShard {
             push.map(|push| wire::SharePushValue { push: Some(push), user: request.user.or(user) });
         entry.set(batch, id, [ShareRecord::Push(value.map(Box::new))], self.clock.now());
         Ok(())
+    }
+
+    pub(crate) fn compare_push(
+        &mut self,
+        _: &mut WriteBatch,
+        id: &GroupId,
+        request: v1::ValidatePushRequest,
+    ) -> Result<v1::ValidatePushResponse> {
+        let old =
+            self.groups.get(id).and_then(|it| it.push.as_ref()?.push.clone()).unwrap_or_default();
+        let new = request.push.unwrap_or_default();
+        let differ = |a: &str, b: &str| bool::from(a.as_bytes().ct_ne(b.as_bytes()));
+        Ok(v1::ValidatePushResponse {
+            header: None,
+            changes_secrets: !new.secrets.is_empty()
+                && differ(&new.secrets.join("\n"), &old.secrets.join("\n")),
+            changes_headers: new.headers.is_some() && differ(new.headers(), old.headers()),
+        })
     }
 
     pub(super) fn image_at_level_5(&self, what: &str) -> Result<std::sync::Arc<Image>> {

@@ -267,3 +267,35 @@ class ImportAccessResponse(_message.Message):
     header: _types_pb2.ResponseHeader
     kept_users: _containers.RepeatedScalarFieldContainer[str]
     def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., kept_users: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class DescribeCallerRequest(_message.Message):
+    __slots__ = ("resources",)
+    RESOURCES_FIELD_NUMBER: _ClassVar[int]
+    resources: _containers.RepeatedCompositeFieldContainer[AclResource]
+    def __init__(self, resources: _Optional[_Iterable[_Union[AclResource, _Mapping]]] = ...) -> None: ...
+
+class AclResource(_message.Message):
+    __slots__ = ("kind", "name")
+    KIND_FIELD_NUMBER: _ClassVar[int]
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    kind: ResourceKind
+    name: str
+    def __init__(self, kind: _Optional[_Union[ResourceKind, str]] = ..., name: _Optional[str] = ...) -> None: ...
+
+class DescribeCallerResponse(_message.Message):
+    __slots__ = ("header", "user", "host", "is_node", "has_password", "rights", "feature_level")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    USER_FIELD_NUMBER: _ClassVar[int]
+    HOST_FIELD_NUMBER: _ClassVar[int]
+    IS_NODE_FIELD_NUMBER: _ClassVar[int]
+    HAS_PASSWORD_FIELD_NUMBER: _ClassVar[int]
+    RIGHTS_FIELD_NUMBER: _ClassVar[int]
+    FEATURE_LEVEL_FIELD_NUMBER: _ClassVar[int]
+    header: _types_pb2.ResponseHeader
+    user: str
+    host: str
+    is_node: bool
+    has_password: bool
+    rights: _containers.RepeatedScalarFieldContainer[int]
+    feature_level: int
+    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., user: _Optional[str] = ..., host: _Optional[str] = ..., is_node: bool = ..., has_password: bool = ..., rights: _Optional[_Iterable[int]] = ..., feature_level: _Optional[int] = ...) -> None: ...

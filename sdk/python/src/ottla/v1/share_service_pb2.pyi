@@ -392,6 +392,24 @@ class AlterPushResponse(_message.Message):
     header: _types_pb2.ResponseHeader
     def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
 
+class ValidatePushRequest(_message.Message):
+    __slots__ = ("group", "push")
+    GROUP_FIELD_NUMBER: _ClassVar[int]
+    PUSH_FIELD_NUMBER: _ClassVar[int]
+    group: str
+    push: Push
+    def __init__(self, group: _Optional[str] = ..., push: _Optional[_Union[Push, _Mapping]] = ...) -> None: ...
+
+class ValidatePushResponse(_message.Message):
+    __slots__ = ("header", "changes_secrets", "changes_headers")
+    HEADER_FIELD_NUMBER: _ClassVar[int]
+    CHANGES_SECRETS_FIELD_NUMBER: _ClassVar[int]
+    CHANGES_HEADERS_FIELD_NUMBER: _ClassVar[int]
+    header: _types_pb2.ResponseHeader
+    changes_secrets: bool
+    changes_headers: bool
+    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., changes_secrets: bool = ..., changes_headers: bool = ...) -> None: ...
+
 class ListJobsRequest(_message.Message):
     __slots__ = ("group", "topic", "partition", "offset")
     GROUP_FIELD_NUMBER: _ClassVar[int]

@@ -305,34 +305,56 @@ class ElectLeaderResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., partition: _Optional[_Union[_metadata_service_pb2.PartitionMetadata, _Mapping]] = ..., changed: bool = ...) -> None: ...
 
 class ListTopicsRequest(_message.Message):
-    __slots__ = ("local",)
+    __slots__ = ("local", "with_configs")
     LOCAL_FIELD_NUMBER: _ClassVar[int]
+    WITH_CONFIGS_FIELD_NUMBER: _ClassVar[int]
     local: bool
-    def __init__(self, local: bool = ...) -> None: ...
+    with_configs: bool
+    def __init__(self, local: bool = ..., with_configs: bool = ...) -> None: ...
 
 class ListTopicsResponse(_message.Message):
-    __slots__ = ("header", "topics")
+    __slots__ = ("header", "topics", "default_configs")
+    class DefaultConfigsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     HEADER_FIELD_NUMBER: _ClassVar[int]
     TOPICS_FIELD_NUMBER: _ClassVar[int]
+    DEFAULT_CONFIGS_FIELD_NUMBER: _ClassVar[int]
     header: _types_pb2.ResponseHeader
     topics: _containers.RepeatedCompositeFieldContainer[TopicSummary]
-    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., topics: _Optional[_Iterable[_Union[TopicSummary, _Mapping]]] = ...) -> None: ...
+    default_configs: _containers.ScalarMap[str, str]
+    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., topics: _Optional[_Iterable[_Union[TopicSummary, _Mapping]]] = ..., default_configs: _Optional[_Mapping[str, str]] = ...) -> None: ...
 
 class TopicSummary(_message.Message):
-    __slots__ = ("name", "topic_id", "partitions", "replication_factor", "target_replication_factor", "restore")
+    __slots__ = ("name", "topic_id", "partitions", "replication_factor", "target_replication_factor", "restore", "configs", "is_mirrored")
+    class ConfigsEntry(_message.Message):
+        __slots__ = ("key", "value")
+        KEY_FIELD_NUMBER: _ClassVar[int]
+        VALUE_FIELD_NUMBER: _ClassVar[int]
+        key: str
+        value: str
+        def __init__(self, key: _Optional[str] = ..., value: _Optional[str] = ...) -> None: ...
     NAME_FIELD_NUMBER: _ClassVar[int]
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     REPLICATION_FACTOR_FIELD_NUMBER: _ClassVar[int]
     TARGET_REPLICATION_FACTOR_FIELD_NUMBER: _ClassVar[int]
     RESTORE_FIELD_NUMBER: _ClassVar[int]
+    CONFIGS_FIELD_NUMBER: _ClassVar[int]
+    IS_MIRRORED_FIELD_NUMBER: _ClassVar[int]
     name: str
     topic_id: bytes
     partitions: int
     replication_factor: int
     target_replication_factor: int
     restore: _metadata_service_pb2.TopicRestore
-    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., partitions: _Optional[int] = ..., replication_factor: _Optional[int] = ..., target_replication_factor: _Optional[int] = ..., restore: _Optional[_Union[_metadata_service_pb2.TopicRestore, _Mapping]] = ...) -> None: ...
+    configs: _containers.ScalarMap[str, str]
+    is_mirrored: bool
+    def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., partitions: _Optional[int] = ..., replication_factor: _Optional[int] = ..., target_replication_factor: _Optional[int] = ..., restore: _Optional[_Union[_metadata_service_pb2.TopicRestore, _Mapping]] = ..., configs: _Optional[_Mapping[str, str]] = ..., is_mirrored: bool = ...) -> None: ...
 
 class DescribeTopicRequest(_message.Message):
     __slots__ = ("name", "local")
