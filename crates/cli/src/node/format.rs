@@ -111,8 +111,8 @@ async fn format(args: &Args) -> anyhow::Result<ExitCode> {
                 }
                 _ => format!(
                     "--join requires a response from a majority of the voters of cluster {}; to \
-                     create a new cluster, format without it (with Helm, set foundCluster); if a \
-                     majority of the disks is lost, see docs/recovery.md",
+                     create a new cluster, format without it (with Helm, see foundCluster in \
+                     docs/kubernetes.md); if a majority of the disks is lost, see docs/recovery.md",
                     config.cluster_id
                 ),
             };
