@@ -85,6 +85,44 @@ def test_an_unknown_option_is_rejected(capfd):
 
 
 @pytest.mark.quick
+def test_an_invalid_declaration_is_reported_with_its_line(tmp_path):
+    (path := tmp_path / "shop.toml").write_text("[topics.orders]\npartitons = 5\n")
+    with pytest.raises(ClusterError, match=r"(?s)shop\.toml:2\b.*partitions"):
+        Cluster(binary=binary(), apply=path)
+
+
+def test_a_skipped_declaration_is_reported(tmp_path, capsys):
+    (tmp_path / "shop.toml").write_text('[users.shop]\npassword_file = "missing.password"\n')
+    with Cluster(binary=binary(), secure=True, apply=str(tmp_path)):
+        assert "missing.password" in capsys.readouterr().err
+
+
+DECLARING_TESTS = """
+import ottla, pytest
+
+@pytest.mark.parametrize("topics", [
+    {"shop"},
+    pytest.param({"shop"}, marks=pytest.mark.ottla(secure=True)),
+    pytest.param({"a", "b"}, marks=pytest.mark.ottla(apply=["../a.toml", "../b.toml"])),
+    pytest.param(set(), marks=pytest.mark.ottla(apply=[])),
+])
+def test_topics(ottla_cluster, topics):
+    with ottla.Client() as client:
+        assert {it for it in client.list_topics() if not it.startswith("_")} == topics
+"""
+
+
+def test_the_fixture_applies_the_declarations_of_the_ini_file_or_the_marker(tmp_path):
+    (tmp_path / "pytest.ini").write_text(*blocks("python-testing", "ini"))
+    for name in "shop", "a", "b":
+        (tmp_path / f"{name}.toml").write_text(f"[topics.{name}]\n")
+    (tests := tmp_path / "tests").mkdir()
+    (tests / "test_topics.py").write_text(DECLARING_TESTS)
+    command = sys.executable, "-m", "pytest", "-p", "ottla_testing.plugin"
+    assert "4 passed" in run(*command, cwd=tests, env=SOURCES | {"OTTLA": str(binary())}).stdout
+
+
+@pytest.mark.quick
 def test_a_failed_command_leaves_the_fixture_usable(node, topic):
     for command in (
         lambda: node.kill(9),

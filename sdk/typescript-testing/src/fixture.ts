@@ -38,10 +38,11 @@ export class Fixture {
       detached: true,
     });
     let stderr = Buffer.alloc(0);
-    child.stderr.on(
-      "data",
-      (data) => (stderr = Buffer.concat([stderr, data]).subarray(-MAX_STDERR_BYTES)),
-    );
+    child.stderr.on("data", (data) => {
+      // Warnings, such as one about a skipped declaration, appear in no error.
+      process.stderr.write(data);
+      stderr = Buffer.concat([stderr, data]).subarray(-MAX_STDERR_BYTES);
+    });
     // A write fails only if the process has ended, which `next` reports.
     child.stdin.on("error", () => {});
     this.#child = child;

@@ -1,6 +1,7 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
-import { join } from "node:path";
+import { join, resolve } from "node:path";
+import { fileURLToPath } from "node:url";
 import { Fixture, type Event } from "./fixture.js";
 
 export { ClusterError } from "./fixture.js";
@@ -17,6 +18,8 @@ export interface ClusterOptions {
   secure?: boolean;
   /** Node options, as in ottla.toml. */
   options?: Readonly<Record<string, string | number | boolean>>;
+  /** Declaration files or directories, as for `ottla apply`. */
+  apply?: string | URL | readonly (string | URL)[];
   /** Default: `OTTLA`, or the binary in this package. */
   binary?: string;
 }
@@ -39,7 +42,14 @@ export class Cluster implements AsyncDisposable {
 
   /** Starts the nodes, and waits until they are ready. */
   static async start(settings: ClusterOptions = {}): Promise<Cluster> {
-    const { nodes = 1, secure, options, binary = process.env.OTTLA || BUNDLED, ...rest } = settings;
+    const {
+      nodes = 1,
+      secure,
+      options,
+      apply = [],
+      binary = process.env.OTTLA || BUNDLED,
+      ...rest
+    } = settings;
     const [unknown] = Object.keys(rest);
     if (unknown !== undefined) throw new TypeError(`unknown option \`${unknown}\``);
     const env = Object.fromEntries(
@@ -48,7 +58,11 @@ export class Cluster implements AsyncDisposable {
     for (const [name, value] of Object.entries({ ...DEFAULT_OPTIONS, ...options })) {
       env[`OTTLA_${name.toUpperCase()}`] = String(value);
     }
-    const fixture = new Fixture(binary, [`--nodes=${nodes}`, ...(secure ? ["--secure"] : [])], env);
+    const flags = [`--nodes=${nodes}`, ...(secure ? ["--secure"] : [])];
+    for (const path of [apply].flat()) {
+      flags.push(`--apply=${typeof path === "string" ? resolve(path) : fileURLToPath(path)}`);
+    }
+    const fixture = new Fixture(binary, flags, env);
     try {
       const events: Event[] = [];
       while (events.at(-1)?.event !== "ready") events.push(await fixture.next());

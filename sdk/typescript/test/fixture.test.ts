@@ -1,6 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { existsSync } from "node:fs";
+import { existsSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { pathToFileURL } from "node:url";
 import { Cluster, ClusterError } from "../../typescript-testing/dist/index.js";
 import { setup } from "./setup.js";
 
@@ -14,6 +17,21 @@ test("a failed command leaves the cluster usable until it is closed", async (t) 
   await cluster.close();
   assert.ok(!existsSync(log));
   await assert.rejects(cluster.kill(1), ClusterError);
+});
+
+test("declaration files are applied, and an error names its line", async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), "ottla declarations "));
+  t.after(() => rmSync(folder, { recursive: true }));
+  const [shop, mail] = [join(folder, "shop.toml"), join(folder, "mail.toml")];
+  writeFileSync(shop, "[topics.orders]\npartitions = 5\n");
+  writeFileSync(mail, "[topics.mails]\n");
+  const { cluster } = await setup(t, { apply: [shop, pathToFileURL(mail)] });
+  assert.equal(await cluster.leader("orders", 4), 1);
+  assert.equal(await cluster.leader("mails"), 1);
+
+  writeFileSync(shop, "[topics.orders]\npartitons = 5\n");
+  const error = { name: "ClusterError", message: /shop\.toml:2\b.*partitions/s };
+  await assert.rejects(Cluster.start({ apply: folder }), error);
 });
 
 test("a failed start says why", async () => {

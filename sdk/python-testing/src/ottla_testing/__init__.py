@@ -3,9 +3,11 @@
 import json
 import os
 import subprocess
+import sys
+import tempfile
 import threading
 import weakref
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import AbstractContextManager, ExitStack
 from pathlib import Path
 from typing import Any, NamedTuple, Self
@@ -46,9 +48,14 @@ class Cluster:
         *,
         secure: bool = False,
         options: Mapping[str, object] | None = None,
+        apply: str | os.PathLike[str] | Iterable[str | os.PathLike[str]] = (),
         binary: str | Path | None = None,
     ) -> None:
-        """Starts the nodes with these node options, and waits until they are ready."""
+        """Starts the nodes with these node options, and waits until they are ready.
+
+        `apply` names declaration files or directories, as for `ottla apply`.
+        """
+        paths = [apply] if isinstance(apply, str | os.PathLike) else apply
         self.binary = Path(binary or os.environ.get("OTTLA") or Path(__file__).with_name("ottla"))
         env = {name: it for name, it in os.environ.items() if not name.startswith("OTTLA_")}
         env |= {
@@ -62,13 +69,18 @@ class Cluster:
             "--format=json",
             f"--nodes={nodes}",
             *["--secure"] * secure,
+            *(f"--apply={Path(path).absolute()}" for path in paths),
         ]
+        # Unlike a pipe, a file cannot fill up and block the process.
+        self._stderr = tempfile.TemporaryFile()  # noqa: SIM115
+        self._stderr_offset = 0
         # In its own session, it survives a signal to the runner's process group, and cleans up.
         self._process = subprocess.Popen(
             command,
             env=env,
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
+            stderr=self._stderr,
             bufsize=0,
             start_new_session=True,
         )
@@ -100,8 +112,18 @@ class Cluster:
     def _next_event(self) -> Any:
         assert self._process.stdout
         if not (line := self._process.stdout.readline()):
-            raise ClusterError(f"ottla exited with {self._process.wait()}; see its standard error")
+            status = self._process.wait()
+            raise ClusterError(f"ottla exited with {status}: {self._forward_stderr().strip()}")
+        self._forward_stderr()
         return json.loads(line)
+
+    def _forward_stderr(self) -> str:
+        """Prints and returns the errors and warnings since the last call."""
+        descriptor = self._stderr.fileno()
+        data = os.pread(descriptor, os.fstat(descriptor).st_size, self._stderr_offset)
+        self._stderr_offset += len(data)
+        print(text := data.decode(errors="replace"), end="", file=sys.stderr)
+        return text
 
     def _command(self, line: str) -> int:
         assert self._process.stdin
@@ -144,6 +166,9 @@ class Cluster:
         """Kills the nodes, and deletes their data."""
         self._close_pipes()
         self._process.wait()
+        if not self._stderr.closed:
+            with self._stderr:
+                self._forward_stderr()
 
     def _close_pipes(self) -> None:
         for pipe in self._process.stdin, self._process.stdout:

@@ -14,8 +14,14 @@ LOG_LINES = 20
 LOGIN_VARIABLES = ("OTTLA_TLS_", "OTTLA_USER", "OTTLA_PASSWORD", "OTTLA_TOKEN_", "OTTLA_PROFILE")
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addini("ottla_apply", "declaration files or directories for ottla_cluster", type="paths")
+
+
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "ottla(nodes, secure, options): configures ottla_cluster")
+    config.addinivalue_line(
+        "markers", "ottla(nodes, secure, options, apply): configures ottla_cluster"
+    )
 
 
 def _reconnect_clients() -> None:
@@ -30,8 +36,10 @@ def ottla_cluster(
 ) -> Iterator[Cluster]:
     """A new cluster, which `OTTLA_BOOTSTRAP` names during the test."""
     marker = request.node.get_closest_marker("ottla")
+    args, kwargs = (marker.args, marker.kwargs) if marker else ((), {})
+    settings = {"apply": request.config.getini("ottla_apply"), **kwargs}
     failures = request.session.testsfailed
-    with Cluster(*marker.args, **marker.kwargs) if marker else Cluster() as cluster:
+    with Cluster(*args, **settings) as cluster:
         for name in [it for it in os.environ if it.startswith(LOGIN_VARIABLES)]:
             monkeypatch.delenv(name)
         for name, value in cluster.env.items():
