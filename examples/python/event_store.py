@@ -4,8 +4,9 @@
         def construct_recorder(self):
             return OttlaApplicationRecorder(client, "bank")
 
-Only these recorders may write to the topic. An aggregate's versions must be inserted in ascending
-order, and the aggregates of one insert must share a partition.
+`ottla apply event_store.toml` creates the topic, to which only these recorders may write. An
+aggregate's versions must be inserted in ascending order, and the aggregates of one insert must
+share a partition.
 """
 
 from collections.abc import Sequence
@@ -46,9 +47,7 @@ def decode(record: ottla.Record) -> StoredEvent:
 
 
 class OttlaAggregateRecorder(AggregateRecorder):
-    def __init__(self, client: ottla.Client, topic: str, partitions: int = 1) -> None:
-        config = {"key.index": "true", "retention.ms": "-1"}
-        client.create_topic(topic, partitions=partitions, config=config, exist_ok=True)
+    def __init__(self, client: ottla.Client, topic: str) -> None:
         self.client, self.topic, self._keys = client, topic, client.keys(topic)
 
     def insert_events(

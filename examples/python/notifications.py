@@ -3,7 +3,8 @@
 
     OTTLA_PUSH_ALLOW=http://127.0.0.1:8080 ottla dev
     export WEBHOOK_SECRET=whsec_$(openssl rand -base64 32)
-    ./notifications.py setup http://127.0.0.1:8080/
+    echo "$WEBHOOK_SECRET" > webhook.secret
+    ottla apply notifications.toml
     ./notifications.py receive 8080 & ./notifications.py email & ./notifications.py sms &
     echo '{"user": "ada", "kind": "order.paid", "channels": ["email"], "text": "Thanks"}' |
         ./notifications.py send
@@ -25,23 +26,7 @@ from standardwebhooks import Webhook, WebhookVerificationError
 
 TOPIC = "notifications"
 
-BINDINGS = {
-    "email": ottla.Filter(value={"channels": ["email"]}),
-    "sms": ottla.Filter(value={"channels": ["sms"]}),
-    "webhook": ottla.Filter(pattern="order.*"),
-}
-
 MAX_WEBHOOK_BYTES = 8 * 1024 * 1024
-
-
-def setup(url: str) -> None:
-    """Does the same as `ottla topic create` and `ottla queue bind`, `set` and `push`."""
-    with ottla.Client() as client:
-        client.create_topic(TOPIC, partitions=1, exist_ok=True)
-        for queue, binding in BINDINGS.items():
-            client.configure_queue(queue, priorities=True)
-            client.bind_queue(queue, TOPIC, binding, replace=True)
-        client.set_push("webhook", url, secret=os.environ["WEBHOOK_SECRET"])
 
 
 def publish() -> None:
@@ -117,18 +102,15 @@ def main() -> None:
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     commands = parser.add_subparsers(dest="command", required=True)
-    commands.add_parser("setup", help="create the topic and the queues").add_argument("url")
     commands.add_parser("send", help="send the JSON lines of standard input")
     commands.add_parser("email", help="deliver emails")
     sms = commands.add_parser("sms", help="deliver text messages")
     sms.add_argument("--interval", type=float, default=10, help="seconds per user; default: 10")
     commands.add_parser("receive", help="receive webhooks").add_argument("port", type=int)
     args = parser.parse_args()
-    if args.command in ("setup", "receive") and not os.environ.get("WEBHOOK_SECRET"):
+    if args.command == "receive" and not os.environ.get("WEBHOOK_SECRET"):
         parser.error("set WEBHOOK_SECRET")
     match args.command:
-        case "setup":
-            setup(args.url)
         case "send":
             publish()
         case "email":

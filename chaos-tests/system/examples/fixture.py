@@ -27,9 +27,6 @@ class Fixture:
         }
         self.client = cleanup.enter_context(ottla.Client(dev.bootstrap))
 
-    def topic(self, name: str) -> None:
-        self.client.create_topic(name, partitions=1)
-
     def counts(self, queue: str) -> shares.ListedShareGroup:
         return self.client.describe_queue(queue).group
 

@@ -23,10 +23,15 @@ class ClientMixin:
     def connect(self, test):
         self.client = test.client
 
+    def new_topic(self, partitions):
+        name = uuid.uuid4().hex
+        self.client.create_topic(name, partitions=partitions, config={"key.index": True})
+        return name
+
 
 class TestAggregateRecorder(ClientMixin, persistence.AggregateRecorderTestCase):
     def create_recorder(self):
-        return EXAMPLE["OttlaAggregateRecorder"](self.client, uuid.uuid4().hex, partitions=3)
+        return EXAMPLE["OttlaAggregateRecorder"](self.client, self.new_topic(partitions=3))
 
 
 class TestAggregateRecorderWithTextIds(TestAggregateRecorder):
@@ -36,7 +41,7 @@ class TestAggregateRecorderWithTextIds(TestAggregateRecorder):
 
 class TestApplicationRecorder(ClientMixin, persistence.ApplicationRecorderTestCase):
     def create_recorder(self):
-        return EXAMPLE["OttlaApplicationRecorder"](self.client, uuid.uuid4().hex)
+        return EXAMPLE["OttlaApplicationRecorder"](self.client, self.new_topic(partitions=1))
 
     def test_insert_subscribe(self):
         self.optional_test_insert_subscribe()

@@ -6,6 +6,7 @@ import http.client
 import json
 import os
 import time
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -13,13 +14,12 @@ import pytest
 from system.harness.process import LineProcess
 from system.harness.wait import TIMEOUT, wait_until
 
-from .fixture import Fixture
+from .fixture import EXAMPLES, Fixture
 
 pytestmark = pytest.mark.sdk
 
 
 def test_hello(test: Fixture) -> None:
-    test.topic("greetings")
     test.run("patterns/hello.py", "send", "Hello, world")
     assert test.run("patterns/hello.py", "receive") == "Hello, world\n"
     test.drained("greetings")
@@ -27,7 +27,6 @@ def test_hello(test: Fixture) -> None:
 
 def test_work_queue(test: Fixture) -> None:
     script = "patterns/work_queue.py"
-    test.topic("tasks")
     test.client.configure_queue("tasks", lease_ms=3_600_000)
     busy = test.start(script, "work")
     test.run(script, "send", "3600", "0", "soon")
@@ -42,7 +41,6 @@ def test_work_queue(test: Fixture) -> None:
 
 def test_publish_subscribe(test: Fixture) -> None:
     script = "patterns/publish_subscribe.py"
-    test.topic("news")
     test.client.send("news", b"before anyone listens")
     listeners = test.listen(script, [], [])
     test.run(script, "send", "one", "two")
@@ -51,7 +49,6 @@ def test_publish_subscribe(test: Fixture) -> None:
 
 def test_direct_routing(test: Fixture) -> None:
     script = "patterns/direct_routing.py"
-    test.topic("payments")
     failures, both = test.listen(script, ["failed"], ["failed", "refunded"])
     # Both listeners match the last message, so a wrong delivery would come before it.
     for key in ("paid", "refunded", "failed"):
@@ -62,7 +59,6 @@ def test_direct_routing(test: Fixture) -> None:
 
 def test_topic_routing(test: Fixture) -> None:
     script = "patterns/topic_routing.py"
-    test.topic("shipments")
     lost, both = test.listen(script, ["*.*.lost"], ["eu.#", "*.*.lost"])
     for key in ("us.lost", "eu.fr.lost", "eu", "us.ny.lost"):
         test.run(script, "send", key, key)
@@ -72,8 +68,6 @@ def test_topic_routing(test: Fixture) -> None:
 
 def test_rpc(test: Fixture) -> None:
     script = "patterns/rpc.py"
-    test.topic("shout")
-    test.topic("shout-replies")
     test.client.send("shout", b"no headers")
     test.start(script, "serve")
     one, other = test.start(script, "call", "a", "b"), test.start(script, "call", "c", "d")
@@ -81,7 +75,7 @@ def test_rpc(test: Fixture) -> None:
     assert test.drained("shout").dead_letters == 1
 
 
-def test_notifications(test: Fixture) -> None:
+def test_notifications(test: Fixture, tmp_path: Path) -> None:
     script, interval = "notifications.py", 2
 
     def events(process: LineProcess, kind: str, count: int) -> list[dict[str, Any]]:
@@ -94,7 +88,10 @@ def test_notifications(test: Fixture) -> None:
     test.env["WEBHOOK_SECRET"] = "whsec_" + base64.b64encode(os.urandom(32)).decode()
     receiver = test.start(script, "receive", "0")
     address = f"127.0.0.1:{json.loads(receiver.next())['port']}"
-    test.run(script, "setup", f"http://{address}/")
+    declarations = (EXAMPLES / "notifications.toml").read_text()
+    (tmp_path / "notifications.toml").write_text(declarations.replace("127.0.0.1:8080", address))
+    (tmp_path / "webhook.secret").write_text(test.env["WEBHOOK_SECRET"] + "\n")
+    test.dev.cli("apply", tmp_path / "notifications.toml")
     fields = ("user", "kind", "channels", "priority", "text")
     rows = [
         ("ada", "newsletter", ["email"], 0, "news"),

@@ -8,7 +8,7 @@ pytestmark = pytest.mark.sdk
 
 
 def test_a_group_resumes_where_it_stopped(test):
-    test.topic("accounts")
+    test.client.create_topic("accounts", partitions=1)
     test.run("producer.py", "accounts", stdin="alice:20:00\r\nno key\n")
     first = test.start("consumer.py", "--group=audit", "accounts")
     assert first.take(2) == ["b'alice' b'20:00'", "None b'no key'"]

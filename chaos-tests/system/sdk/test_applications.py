@@ -94,7 +94,7 @@ def test_no_stop_skips_or_reorders_an_order(name, tmp_path, stack, seed, request
     [port], random, checker = reserve_ports(1), Random(seed), binary("ottla-chaos")
     command = server_command(name, port, tmp_path, request)
     cli = stack.enter_context(Cluster(tmp_path, 1)).cli
-    cli("topic", "create", "orders", "--partitions", PARTITIONS, "--replication-factor=1")
+    cli("apply", ROOT / "examples/orders.toml")
     history, servers = History(port), []
     load = Loop(history.place_order, interval=0.03)
     stack.callback(load.stop)

@@ -1,6 +1,6 @@
 """Subscribers select messages by exact routing key, as with a direct exchange.
 
-ottla topic create payments
+ottla apply patterns/cluster.toml
 python patterns/direct_routing.py listen failed refunded
 python patterns/direct_routing.py send failed 'order 17'
 """

@@ -1,6 +1,6 @@
 """One sender and one receiver.
 
-ottla topic create greetings
+ottla apply patterns/cluster.toml
 python patterns/hello.py send 'Hello, world'
 python patterns/hello.py receive
 """
@@ -14,7 +14,6 @@ with ottla.Client() as client:
         case ["send", text]:
             client.send("greetings", text)
         case ["receive"]:
-            # A new queue reads the topic with the same name.
             for job in client.worker("greetings"):
                 print(job.text())
                 job.accept()

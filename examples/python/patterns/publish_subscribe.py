@@ -1,6 +1,6 @@
 """Every subscriber gets every message that is sent while it listens, as with a fanout exchange.
 
-ottla topic create news
+ottla apply patterns/cluster.toml
 python patterns/publish_subscribe.py listen     # in two terminals
 python patterns/publish_subscribe.py send 'version 2 is out'
 """

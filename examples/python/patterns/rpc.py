@@ -1,7 +1,6 @@
 """Request and reply. All clients share one reply topic, and each filters for its own replies.
 
-ottla topic create shout
-ottla topic create shout-replies
+ottla apply patterns/cluster.toml
 python patterns/rpc.py serve
 python patterns/rpc.py call hello world
 """

@@ -2,7 +2,7 @@
 
 `*` matches one word of the routing key, and `#` any number of words.
 
-ottla topic create shipments
+ottla apply patterns/cluster.toml
 python patterns/topic_routing.py listen 'eu.#' '*.*.lost'
 python patterns/topic_routing.py send eu.fr.delivered 'parcel 17'
 """

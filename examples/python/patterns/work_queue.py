@@ -1,6 +1,6 @@
 """Workers share slow tasks. If a worker dies, another one gets its task.
 
-ottla topic create tasks
+ottla apply patterns/cluster.toml
 python patterns/work_queue.py work              # in two terminals
 python patterns/work_queue.py send 5 1 1 1      # the seconds that each task takes
 """
