@@ -2,17 +2,16 @@
 //! advanced past it, and late views are counted separately. Open windows are kept only in memory;
 //! to survive a restart, an application would resume from a snapshot.
 //!
-//!     ottla dev                      # in another terminal
+//!     ottla dev --apply client/examples/cluster.toml    # in another terminal
 //!     cargo run -p ottla-client --example analytics
 
 #![allow(clippy::print_stdout)] // what it is for
-
-mod common;
 
 use ottla_client::{Client, Consumer, ProducerRecord};
 use std::collections::BTreeMap;
 use std::error::Error;
 
+const TOPIC: &str = "demo-page-views";
 const WINDOW_MS: i64 = 10_000;
 const PARTITIONS: u32 = 3;
 const VIEWS: i64 = 600;
@@ -59,9 +58,8 @@ impl Windows {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let client = Client::from_env().await?;
-    let topic = common::topic(&client, "page-views", PARTITIONS).await?;
     let producer = client.producer();
-    let views = producer.topic(&topic).await?;
+    let views = producer.topic(TOPIC).await?;
     for n in 0..VIEWS {
         let page = ["/", "/shop", "/help"][usize::try_from(n % 3)?];
         // One view in a hundred was long on its way.
@@ -75,8 +73,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     producer.flush().await;
 
-    let group = format!("{topic}-analytics");
-    let consumer = Consumer::builder(&client).group(group).subscribe([topic]).build().await?;
+    let group = format!("{TOPIC}-analytics");
+    let consumer = Consumer::builder(&client).group(group).subscribe([TOPIC]).build().await?;
     let mut windows = Windows::default();
     while windows.counted + windows.late < VIEWS as u64 {
         let Some(view) = consumer.next_record().await? else { break };
@@ -86,6 +84,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         }
     }
     println!("counted {}, late {}", windows.counted, windows.late);
+    consumer.commit().await?;
     consumer.close().await?;
     producer.shutdown().await;
     Ok(())

@@ -2,12 +2,10 @@
 //! Each teller loads an account's events, decides, and appends on condition that there is no newer
 //! one, so no account is ever overdrawn.
 //!
-//!     ottla dev                      # in another terminal
+//!     ottla dev --apply client/examples/cluster.toml    # in another terminal
 //!     cargo run -p ottla-client --example event_sourcing
 
 #![allow(clippy::print_stdout)] // what it is for
-
-mod common;
 
 use futures::future::try_join_all;
 use ottla_client::{Client, HistoryOptions, KeyedTopic, ProducerRecord, Record};
@@ -20,8 +18,7 @@ const TELLERS: usize = 8;
 #[tokio::main]
 async fn main() -> Result<(), Error> {
     let client = Client::from_env().await?;
-    let options = [("key.index", "true"), ("retention.ms", "-1")];
-    let accounts = client.keys(&common::topic_with(&client, "accounts", 4, &options).await?);
+    let accounts = client.keys("demo-accounts");
     for account in ACCOUNTS {
         book(&accounts, account, 100).await?;
         let withdrawals = try_join_all((0..TELLERS).map(|_| book(&accounts, account, -30))).await?;

@@ -3,22 +3,23 @@
 //! attached. Once the cause is fixed, the dead letters are replayed to the queue. A status service
 //! handles requests concurrently.
 //!
-//!     ottla dev                      # in another terminal
+//!     ottla dev --apply client/examples/cluster.toml    # in another terminal
 //!     cargo run -p ottla-client --example notifications
 
 #![allow(clippy::print_stdout)] // what it is for
 
-mod common;
-
 use ottla_client::processing::{Requester, replay_dead_letters, respond};
-use ottla_client::{Client, ClientError, Consumer, Producer, ProducerRecord, v1};
+use ottla_client::{Client, ClientError, Consumer, Producer, ProducerRecord};
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
+/// The queue has the same name.
+const TOPIC: &str = "demo-notifications";
 const NOTIFICATIONS: usize = 30;
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Sends to whoever has a mailbox; that of number 7 is full for a while.
 #[derive(Default)]
@@ -50,52 +51,44 @@ impl Mailer {
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
     let client = Client::from_env().await?;
-    let topic = common::topic(&client, "notifications", 3).await?;
-    let (first_pause_ms, max_deliveries) = (Some(100), Some(3));
-    let options = v1::ShareGroupOptions { first_pause_ms, max_deliveries, ..Default::default() };
-    client.admin().alter_share_group(&topic, options, false).await?;
     let producer = client.producer();
-    let notifications = producer.topic(&topic).await?;
+    let notifications = producer.topic(TOPIC).await?;
     for number in 0..NOTIFICATIONS {
         notifications.send(ProducerRecord::value(number.to_string())).await?;
     }
     producer.flush().await;
 
     let mailer = Mailer::default();
-    notify(&client, &topic, &mailer, NOTIFICATIONS - 1).await?;
+    notify(&client, &mailer, NOTIFICATIONS - 1).await?;
     println!("sent {}, one is a dead letter", mailer.sent());
 
     mailer.has_room.store(true, Relaxed);
-    let (group, dead) = (format!("{topic}-redrive"), format!("{topic}-dead"));
+    let (group, dead) = (format!("{TOPIC}-redrive"), format!("{TOPIC}-dead"));
     let replayed = replay_dead_letters(&client, &producer, &group, &dead, |_, failure| {
         println!("replaying {} of {}: {}", failure.offset, failure.partition, failure.cause);
         true
     });
     let replayed = replayed.await?;
-    notify(&client, &topic, &mailer, NOTIFICATIONS).await?;
+    notify(&client, &mailer, NOTIFICATIONS).await?;
     println!("replayed {replayed}, sent {}", mailer.sent());
     status(&client, &producer, &mailer).await?;
     producer.shutdown().await;
     Ok(())
 }
 
-/// Works until so many were sent, and one is a dead letter.
-async fn notify(
-    client: &Client,
-    topic: &str,
-    mailer: &Mailer,
-    sent: usize,
-) -> Result<(), ClientError> {
-    let queue = client.work_queue(topic);
+/// Works until `sent` notifications were sent, and the queue has no unfinished jobs.
+async fn notify(client: &Client, mailer: &Mailer, sent: usize) -> Result<(), ClientError> {
+    let queue = client.work_queue(TOPIC);
     let work = queue.run(|job| mailer.send(job.value_str().into_owned()));
     let done = async {
         loop {
-            let queue = client.admin().describe_share_group(topic).await?;
-            let dead_letters = queue.group.unwrap_or_default().dead_letters;
-            if mailer.sent() >= sent && dead_letters > 0 {
+            let is_sent = mailer.sent() >= sent;
+            let queue = client.admin().describe_share_group(TOPIC).await?;
+            let jobs = queue.group.unwrap_or_default();
+            if is_sent && jobs.unread + jobs.ready + jobs.leased + jobs.later + jobs.dead == 0 {
                 return Ok(());
             }
-            tokio::time::sleep(common::LOOK_AGAIN).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     };
     tokio::select! {
@@ -110,15 +103,13 @@ async fn status(
     producer: &Producer,
     mailer: &Mailer,
 ) -> Result<(), Box<dyn Error>> {
-    let requests = common::topic(client, "status-requests", 1).await?;
-    let replies = common::topic(client, "status-replies", 2).await?;
+    let (requests, replies) = ("demo-status-requests", "demo-status-replies");
     let group = format!("{requests}-service");
-    let consumer =
-        Consumer::builder(client).group(group).subscribe([requests.clone()]).build().await?;
+    let consumer = Consumer::builder(client).group(group).subscribe([requests]).build().await?;
     let service = respond(&consumer, producer, |_request| async {
         Ok::<_, String>(mailer.sent().to_string().into())
     });
-    let requester = Requester::start(client, producer, &requests, &replies).await?;
+    let requester = Requester::start(client, producer, requests, replies).await?;
     let request = requester.request(ProducerRecord::value("how many?"), Duration::from_secs(30));
     tokio::select! {
         ended = service => ended?,

@@ -1,8 +1,7 @@
 //! Writes orders keyed by customer, so that each customer's orders stay in sequence, and handles
 //! delivery errors.
 //!
-//!     ottla dev                      # in another terminal
-//!     ottla topic create orders --partitions 3 --replication-factor 3
+//!     ottla dev --apply client/examples/cluster.toml    # in another terminal
 //!     cargo run -p ottla-client --example orders
 
 #![allow(clippy::print_stdout)] // what it is for
@@ -19,7 +18,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
     // acks=all, written once, sent again for 30 seconds when a node is gone.
     let producer = client.producer();
-    let topic = producer.topic("orders").await?;
+    let topic = producer.topic("demo-orders").await?;
 
     let mut deliveries = Vec::new();
     for number in 0..30 {

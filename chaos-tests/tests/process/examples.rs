@@ -39,17 +39,28 @@ fn counted(views: &str) -> anyhow::Result<(u64, u64)> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn examples_do_what_they_say() -> anyhow::Result<()> {
     let cluster = Cluster::start_patient(3).await?;
-    let orders = run(&cluster, "order_processing").await?;
+    let declarations = concat!(env!("CARGO_MANIFEST_DIR"), "/../client/examples/cluster.toml");
+    cluster.ottla(&["apply", declarations])?;
+    run_all(&cluster, 10).await?;
+    // The topics now contain the records of the first run.
+    run_all(&cluster, 20).await
+}
+
+async fn run_all(cluster: &Cluster, balance: u32) -> anyhow::Result<()> {
+    let written = run(cluster, "orders").await?;
+    assert_eq!(written.matches(", offset ").count(), 30, "{written}");
+    let orders = run(cluster, "order_processing").await?;
     // At least once: a member that joins while another reads may see some records again.
     assert!(orders.contains("shipped 300"), "{orders}");
-    let accounts = run(&cluster, "event_sourcing").await?;
-    assert_eq!(accounts.matches("3 of 8 withdrawals paid, balance 10\n").count(), 3, "{accounts}");
-    let views = run(&cluster, "analytics").await?;
+    let accounts = run(cluster, "event_sourcing").await?;
+    let expected = format!("3 of 8 withdrawals paid, balance {balance}\n");
+    assert_eq!(accounts.matches(&expected).count(), 3, "{accounts}");
+    let views = run(cluster, "analytics").await?;
     // Six views have old timestamps. How many of them are late depends on which partition is
     // read first; no other view ever is.
     let (counted, late) = counted(&views)?;
     assert!(counted + late == 600 && late <= 6, "{views}");
-    let notifications = run(&cluster, "notifications").await?;
+    let notifications = run(cluster, "notifications").await?;
     for line in ["sent 29, one is a dead letter", "replayed 1, sent 30", "the service says 30"] {
         assert!(notifications.contains(line), "{notifications}");
     }
