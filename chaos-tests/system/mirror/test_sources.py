@@ -71,6 +71,7 @@ def test_migration_and_rollback(version, cluster, stack, tmp_path):
     cli("mirror", "verify", "old", status=1)
     cli("topic", "delete", "recreated")
     wait_for_copy(source, target)
+    wait_until("the mirror's health", lambda: mirror_health(cli, "old"), ("copying", []))
     assert cli.json("mirror", "verify", "old")["equal_records"] == 46 * len(topics) - 16
     cli("mirror", "promote", "old")
     for name in topics:
@@ -119,6 +120,8 @@ def test_three_brokers_of_which_one_is_lost(cluster, stack, tmp_path):
     assert producer.flush(TIMEOUT) == 0
     commit(source, 900)
     wait_for_copy(source, target)
+    # The mirror reports the dead broker until its next cycle, which can follow the last record.
+    wait_until("the mirror's health", lambda: mirror_health(cluster.cli, "old"), ("copying", []))
     assert cluster.cli.json("mirror", "verify", "old")["equal_records"] == 6_000
     cluster.cli("mirror", "promote", "old")
     assert (target.read("plain"), committed(target)) == (source.read("plain"), [900])
