@@ -63,7 +63,7 @@ async fn nothing_changes_without_validation_and_consent() -> anyhow::Result<()> 
     }
     let (before, shorter) =
         (export(&client.admin()).await?, "topics.a = {}\ntopics.t.config.retention.ms = '1h'");
-    let impact = "- retention.ms = 7d (default)\n  + retention.ms = 1h\n  ! retention.ms deletes up to 2 of 3 records";
+    let impact = "- retention.ms = 7d (default)\n  + retention.ms = 1h\n  ! records expire earlier; today that deletes up to 2 of 3 records";
     run("apply - --dry-run", shorter, 3, impact);
     run("topic alter t --config retention.ms=1h --dry-run", "", 0, impact);
     run("apply - --allow a", shorter, 1, "--allow t");
@@ -78,8 +78,21 @@ async fn nothing_changes_without_validation_and_consent() -> anyhow::Result<()> 
         run("apply - --allow t --timeout 2m", &text, 0, "made 1 change");
         run("apply - --dry-run", &text, 0, "no changes");
     }
-    run("apply - --allow t", "topics.t.absent = true", 0, "deletes 3 records");
+    run("apply - --allow t", "topics.t.absent = true", 0, "and 3 records");
+    run("apply -", "[topics.t]", 1, "ottla topic restore t");
     run("topic restore t", "", 0, "restored");
+
+    let schema = |name| format!("[schemas.s]\ntype = 'avro'\ntext = '\"{name}\"'\n");
+    run("apply -", &(schema("int") + "[queues.t]"), 0, "made 2 changes");
+    run(
+        "apply -",
+        &(schema("long") + "metadata = { properties.a = 'b', sensitive = ['a'] }"),
+        0,
+        "+ metadata = (sensitive)",
+    );
+    run("export", "", 0, "subject s is not exported");
+    run("apply - --dry-run", &schema("int"), 3, "has a later one");
+    run("apply - --dry-run", "queues.t.topics = []", 3, "also has the topic t");
     Ok(())
 }
 
@@ -95,7 +108,7 @@ async fn the_examples_of_the_guide_apply() -> anyhow::Result<()> {
         .split("```")
         .filter_map(|it| it.strip_prefix("toml"));
     let text = String::from_iter(blocks) + "[topics.refunds]\nreplication_factor = 3";
-    for changes in [10, 0] {
+    for changes in [11, 0] {
         let plan = plan(&client.admin(), dir.path(), &text, Mode::Development { nodes: 1 }).await?;
         assert_eq!((plan.changes.len(), plan.warnings.len()), (changes, 2));
         ottla_apply::execute(&client.admin(), &plan, Duration::ZERO).await?;

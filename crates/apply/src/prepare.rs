@@ -83,8 +83,13 @@ pub async fn prepare(
         documents.part_of(state.cluster_id())?
     };
     let mut declared = Declarations::parse(documents, part, scope, &read_file)?;
-    let skipped =
-        if let Mode::Development { nodes } = mode { declared.relax(nodes) } else { Vec::new() };
+    let skipped = if let Mode::Development { nodes } = mode {
+        declared.relax(nodes)
+    } else {
+        state.restorable_topics =
+            admin.list_deleted_topics().await?.into_iter().map(|it| it.name).collect();
+        Vec::new()
+    };
     Box::pin(read_declared(admin, &mut state, &declared)).await?;
     let mut plan = declared.plan(&state)?;
     plan.warnings.extend(skipped);

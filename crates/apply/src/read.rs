@@ -40,7 +40,10 @@ pub async fn export(admin: &Admin, scope: &Scope) -> Result<(String, Vec<String>
             .collect::<Result<()>>()?;
     }
     if scope.has_section("schemas") {
-        let names = state.read_versions(admin).await?;
+        let mut names: BTreeSet<String> = serde_json::from_value(
+            call_registry(admin, "GET", "/subjects?configured=true", &Value::Null).await?,
+        )?;
+        names.extend(state.read_versions(admin).await?);
         state
             .read_subjects(admin, names.iter().filter(|it| scope.has("schemas", it)))
             .await
@@ -112,7 +115,7 @@ impl State {
         // A node of an earlier release would list topics without their options.
         ensure!(
             caller.feature_level >= FeatureLevel::SCHEMAS.0.into(),
-            "this needs feature level 7: upgrade all nodes, and run `ottla cluster features --upgrade`"
+            "declaration files need feature level 7: upgrade all nodes, and run `ottla cluster features --upgrade`"
         );
         let listed = admin.list_topic_configs().await?;
         let topics = listed.topics.into_iter().map(|it| (it.name.clone(), it)).collect();

@@ -3,7 +3,7 @@
 use crate::connection::Connection;
 use anyhow::Context as _;
 use ottla_apply::{Documents, Field, Mode, Plan, SECTIONS, Scope};
-use ottla_cli::failure::{diagnose, warn};
+use ottla_cli::failure::{self, diagnose};
 use ottla_cli::output::{self, Format, count, printable};
 use ottla_client::Admin;
 use serde_json::json;
@@ -93,24 +93,21 @@ pub(crate) async fn run(
         (consent, _) => consent.context("nothing was changed"),
     };
 
+    let differs = !plan.changes.is_empty() || plan.has_unresolved_drift;
     let (cluster, changes) =
         (printable(&plan.cluster_id), count(plan.changes.len() as u64, "change"));
     drop(match format {
         Format::Json => output::json(
-            &json!({ "cluster_id": plan.cluster_id, "applied": !dry_run && result.is_ok(), "changes": plan.changes }),
+            &json!({ "cluster_id": plan.cluster_id, "applied": !dry_run && result.is_ok(), "changes": plan.changes, "warnings": plan.warnings }),
         ),
         Format::Text if result.is_err() => Ok(()),
-        Format::Text if plan.changes.is_empty() => {
-            output::line(&format!("cluster {cluster} needs no changes"))
-        }
+        Format::Text if !differs => output::line(&format!("cluster {cluster} needs no changes")),
         Format::Text => output::line(&format!(
             "{} {changes} to cluster {cluster}",
             if dry_run { "would make" } else { "made" }
         )),
     });
-    result.map(
-        |()| if dry_run && !plan.changes.is_empty() { DRIFT.into() } else { ExitCode::SUCCESS },
-    )
+    result.map(|()| if dry_run && differs { DRIFT.into() } else { ExitCode::SUCCESS })
 }
 
 /// Applies files to the cluster of `ottla dev`, whose standard output is for its events.
@@ -143,6 +140,14 @@ pub(crate) async fn export(
         Format::Json => output::json(&toml::from_str(&file)?)?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// The same texts can be errors.
+fn warn(text: &str, format: Format) {
+    failure::warn(
+        &format!("{}{text}", if format == Format::Text { "warning: " } else { "" }),
+        format,
+    );
 }
 
 fn text(plan: &Plan) -> String {

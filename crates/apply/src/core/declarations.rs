@@ -106,6 +106,7 @@ impl Declarations {
                 .map(|(name, (at, it))| users::plan(&mut plan, state, name, at, it.as_ref())),
         );
         results.extend([
+            users::check_limits(&plan, state),
             users::check_lockout(state, &self.users),
             quotas::plan(&mut plan, state, &self.quotas),
         ]);

@@ -20,6 +20,8 @@ pub struct Plan {
     pub cluster_id: String,
     pub changes: Vec<Change>,
     pub warnings: Vec<String>,
+    /// A warning names a difference that only a person can resolve.
+    pub has_unresolved_drift: bool,
 }
 
 #[derive(Serialize)]
@@ -178,6 +180,11 @@ impl Plan {
 
     pub(super) fn warn(&mut self, warning: &anyhow::Error) {
         self.warnings.push(warning.to_string());
+    }
+
+    pub(super) fn warn_of_drift(&mut self, warning: &anyhow::Error) {
+        self.has_unresolved_drift = true;
+        self.warn(warning);
     }
 
     /// A missing file leaves the cluster's value as it is.

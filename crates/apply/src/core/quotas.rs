@@ -62,6 +62,12 @@ pub(super) fn plan(plan: &mut Plan, state: &State, declared: &Declared<Rates>) -
             continue;
         }
         let mut change = Change::new("quota", id, at, !old.is_empty(), !new.is_empty());
+        if id.to_lowercase().starts_with("user")
+            && id.contains(':')
+            && !id.starts_with(ClientQuotas::USER)
+        {
+            plan.warn(&change.error("this name is a client id; for a user, write user:NAME"));
+        }
         set(&mut all, id, new);
         if all.to_string().len() > ClientQuotas::MAX_BYTES {
             return Err(change.error(format_args!(

@@ -13,6 +13,7 @@ pub(crate) struct State {
     pub(crate) caller: v1::DescribeCallerResponse,
     pub(crate) topics: BTreeMap<String, v1::TopicSummary>,
     pub(crate) topic_defaults: Options,
+    pub(crate) restorable_topics: BTreeSet<String>,
     pub(crate) queues: BTreeMap<String, v1::DescribeShareGroupResponse>,
     /// For each declared push that the caller may change.
     pub(crate) pushes: BTreeMap<String, v1::ValidatePushResponse>,

@@ -60,14 +60,14 @@ const ERRORS: &[(&str, &str, &str)] = &[
     ("topics:\n  t: {}", "a:1:", "not YAML"),
     ("[queues.q]\nlease = “1m”", "a:2:", "typographic"),
     ("[queues.q]\nttl = 30", "a:2:", "with a unit"),
-    ("[queues.q]\nlease = '1ms'", "a:2:", "not between"),
+    ("[queues.q]\nlease = '1ms'", "a:2:", "between 1s and 1d"),
     ("[topics.orders]\n[queues.q]\ntopics = 'order'", "a:3:", "mean `orders`"),
-    ("topics.t.absent = true\nqueues.q.topics = 't'", "a:2:", "neither declared"),
+    ("topics.t.absent = true\nqueues.q.topics = 't'", "a:2:", "would not exist"),
     ("[queues.t]\ndead_letters = 't'", "a:1:", "jobs again"),
     ("[users.u]\npassword = 'x'", "a:2:", "mean `password_file`"),
     ("[users.u]\npassword_file = 'x'", "a:2:", "does not have this secret"),
     ("users.u.allow = [\n{ operations = 'wirte', topic = 't' }]", "a:2:", "mean `write`"),
-    ("users.u.deny = { operations = 'all', topic = 't*' }", "a:1:", "prefixed"),
+    ("users.u.deny = { operations = 'all', topic = 't*' }", "a:1:", "`topic_prefix`"),
     ("quotas.c.producer_byte_rate = 10", "a:1:", "1KiB"),
     ("[schemas.s]\ncompatibility = 'backwards'", "a:2:", "mean `BACKWARD`"),
     (
@@ -206,4 +206,18 @@ fn a_standby_keeps_what_its_mirror_copies() {
         (plan.warnings.len(), plan.changes.len(), &*plan.changes[0].resource),
         (2, 1, "user u")
     );
+}
+
+#[test]
+fn the_limit_on_users_is_checked_in_advance() {
+    let users = (1..ottla_metadata::controller::MAX_USERS)
+        .map(|it| (it.to_string(), v1::User::default()))
+        .collect();
+    let error = plan(
+        &State { users, ..State::default() },
+        "users.a.superuser = true\nusers.b.superuser = true",
+    )
+    .err()
+    .unwrap();
+    assert!(error.to_string().starts_with("a:2: user b: a cluster can have"), "{error}");
 }

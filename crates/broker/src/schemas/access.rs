@@ -15,28 +15,34 @@ pub(super) struct RegistryCaller {
 
 impl RegistryCaller {
     fn permission<'a>(&self, right: Right<'a>) -> Permission<'a> {
-        let (operation, subject) = match right {
-            Right::Read(subject) if self.allows(Right::Register(subject)) => {
-                (Operation::Write, subject)
-            }
-            Right::Read(subject) => (Operation::Read, subject),
-            Right::Register(subject) => (Operation::Write, subject),
-            Right::Delete(subject) => (Operation::Delete, subject),
-            Right::Configure(subject) => (Operation::AlterConfigs, subject),
-            Right::Administer => return Permission::cluster(Operation::Alter),
+        let on = |operation, subject: &'a str| {
+            Permission::On(
+                operation,
+                Resource::topic(ottla_schemas::subject_topic(subject).unwrap_or(subject)),
+            )
         };
-        let topic = ottla_schemas::subject_topic(subject);
-        Permission::On(operation, Resource::topic(topic.unwrap_or(subject)))
+        match right {
+            Right::Read(subject) => {
+                let mut others = [Operation::Write, Operation::DescribeConfigs]
+                    .into_iter()
+                    .map(|it| on(it, subject));
+                others.find(|it| self.allows(it)).unwrap_or(on(Operation::Read, subject))
+            }
+            Right::Register(subject) => on(Operation::Write, subject),
+            Right::Delete(subject) => on(Operation::Delete, subject),
+            Right::Configure(subject) => on(Operation::AlterConfigs, subject),
+            Right::Administer => Permission::cluster(Operation::Alter),
+        }
     }
 
-    fn allows(&self, right: Right<'_>) -> bool {
-        self.context.authorizer.missing(self.context.principal(), &self.permission(right)).is_none()
+    fn allows(&self, permission: &Permission<'_>) -> bool {
+        self.context.authorizer.missing(self.context.principal(), permission).is_none()
     }
 }
 
 impl Caller for RegistryCaller {
     fn has(&self, right: Right<'_>) -> bool {
-        !self.context.authorizer.is_enforced() || self.allows(right)
+        !self.context.authorizer.is_enforced() || self.allows(&self.permission(right))
     }
 
     fn require(&self, right: Right<'_>) -> Result<(), String> {

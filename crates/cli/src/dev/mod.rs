@@ -165,11 +165,7 @@ impl Dev {
             }
         };
         self.cluster.wait_for(healthy(&bootstrap, &reach, tell)).await?;
-        if self.cluster.plan.secure {
-            secure::introduce(&self.cluster.layout, &bootstrap, self.args.format).await?;
-        } else if bootstrap != DEFAULT_BOOTSTRAP && self.args.format == Format::Text {
-            output::line(&format!("to connect, run: export OTTLA_BOOTSTRAP={bootstrap}"))?;
-        }
+        // Before the administrator is set up, because the files may give it another password.
         if let Some(documents) = &self.documents {
             let admin = reach
                 .connect(&HostPort::parse_list(&bootstrap)?, ClientOptions::default())
@@ -184,6 +180,11 @@ impl Dev {
                 self.args.format,
             ))
             .await?;
+        }
+        if self.cluster.plan.secure {
+            secure::introduce(&self.cluster.layout, &bootstrap, self.args.format).await?;
+        } else if bootstrap != DEFAULT_BOOTSTRAP && self.args.format == Format::Text {
+            output::line(&format!("to connect, run: export OTTLA_BOOTSTRAP={bootstrap}"))?;
         }
         match self.args.format {
             Format::Text => {

@@ -129,17 +129,10 @@ fn long_millis(time: Option<Duration>) -> Option<u64> {
     time.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// Restates a node's range error, `FIELD VALUE is not between MIN and MAX`, in terms of the flag.
+/// Restates a node's range error in terms of the flag.
 fn range_error(message: &str) -> Option<String> {
-    let (subject, range) = message.split_once(" is not between ")?;
-    let field = subject.rsplit(' ').nth(1)?;
-    let (min, max) = range.split_once(" and ")?;
-    let bound = |text: &str| {
-        let number = text.parse().ok()?;
-        Some(if field.ends_with("_ms") { ottla_input::length(number) } else { text.to_owned() })
-    };
-    let flag = field.trim_end_matches("_ms").replace('_', "-");
-    Some(format!("--{flag} must be between {} and {}", bound(min)?, bound(max)?))
+    let (key, range) = ottla_apply::queue_option_range(message)?;
+    Some(format!("--{} must be {range}", key.replace('_', "-")))
 }
 
 fn millis(time: Option<Duration>) -> Option<u32> {

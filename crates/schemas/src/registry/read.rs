@@ -158,6 +158,13 @@ impl Context<'_> {
     }
 
     pub(super) fn list_subjects(&self) -> Value {
+        if self.request.flag("configured") {
+            let names = self.state.settings.keys().map(String::as_str);
+            return self
+                .request
+                .page(names.filter(|it| !it.is_empty() && self.caller.has(Right::Read(it))))
+                .into();
+        }
         let mut subjects = BTreeMap::new();
         for (key, version) in self.visible_versions() {
             *subjects.entry(&*key.0).or_insert(true) &= version.deleted;

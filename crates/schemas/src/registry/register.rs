@@ -90,7 +90,6 @@ impl Context<'_> {
     }
 
     fn check_new(&self, subject: &str, definition: &Definition, schema: &Schema) -> Result<()> {
-        self.check_strictly(subject, schema)?;
         for (Reference { subject, version, .. }, _) in &definition.references {
             let deleted = |_| {
                 Error::invalid_schema(format_args!(
@@ -99,6 +98,11 @@ impl Context<'_> {
             };
             self.state.version(subject, Some(*version), false).map_err(deleted)?;
         }
+        // Such a caller could turn the checks off anyway, but not for only one request.
+        if self.request.flag("unchecked") {
+            return self.require(Right::Configure(subject));
+        }
+        self.check_strictly(subject, schema)?;
         let conflicts = self.conflicts(subject, schema, self.state.versions_of(subject, false))?;
         if conflicts.is_empty() {
             return Ok(());

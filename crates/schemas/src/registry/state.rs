@@ -24,7 +24,7 @@ pub struct State {
     pub(super) schemas: OrdMap<u32, Arc<StoredSchema>>,
     pub(super) versions: OrdMap<VersionKey, Version>,
     pub(super) cursor: Option<IdCursor>,
-    settings: OrdMap<String, Arc<Settings>>,
+    pub(super) settings: OrdMap<String, Arc<Settings>>,
     /// Whether each version of an id is soft-deleted.
     usages: OrdMap<(u32, VersionKey), bool>,
     /// Pairs of an id and of one that references it.

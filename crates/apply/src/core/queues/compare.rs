@@ -58,8 +58,7 @@ pub(in crate::core) fn plan(
     for &topic in all.intersection(topics) {
         match (before.get(topic), after.get(topic)) {
             (Some(filters), None) if is_unfiltered(filters) => {
-                plan.warn(&change.error(format_args!(
-                    "it also has the topic {topic}: add that to `topics` or `remove_topics`"
+                plan.warn_of_drift(&change.error(format_args!("the cluster's queue also has the topic {topic}: add that to `topics` or `remove_topics`"
                 )));
             }
             (old, new) => {
@@ -94,7 +93,7 @@ fn declared_filters<'a>(
         if !topics.contains(&**topic) {
             let hint = suggestion(topic, topics.iter().copied()).unwrap_or_default();
             return Err(at.error(format_args!(
-                "topic `{topic}` is neither declared nor visible in the cluster{hint}"
+                "topic `{topic}` would not exist after this run, or is hidden from you{hint}"
             )));
         }
         bytes += v1::TopicBindings {
@@ -132,7 +131,11 @@ fn jobs(queue: &Description, topic: Option<&str>) -> String {
 /// Deletes the queue, or one of its topics.
 fn discard(change: &mut Change, queue: &Description, topic: Option<&str>) -> Result<()> {
     if !queue.workers.is_empty() {
-        return Err(change.error("first stop its workers, and remove its push in a run of its own"));
+        return Err(change.error(if queue.push.is_some() {
+            "first remove its push, in a separate run"
+        } else {
+            "first stop its workers"
+        }));
     }
     change.field("topic", topic.map(str::to_owned), None);
     change.impacts.push(format!("deletes {}", jobs(queue, topic)));
@@ -183,7 +186,9 @@ fn set_options(
             (!topics.contains(dead_letters)).then(|| (Topic, dead_letters.to_owned(), Create)),
         );
     }
-    change.steps.push((Phase::Queues, Step::SetQueue(new.options.clone())));
+    // A node discards a queue that has neither topics nor options, so one option is always set.
+    let set = v1::ShareGroupOptions { ordered: after.ordered, ..new.options.clone() };
+    change.steps.push((Phase::Queues, Step::SetQueue(set)));
     Ok(())
 }
 

@@ -16,7 +16,7 @@ macro_rules! options {
             let mut all = ShareGroupOptions::default();
             $(if let Some(value) = node.get($key) {
                 all.$field = Some($parse(value)?);
-                GroupOptions::of(&all).map_err(|it| value.at.error(it))?;
+                GroupOptions::of(&all).map_err(|it| out_of_range(value, &it))?;
             })*
             Ok(all)
         }
@@ -47,6 +47,22 @@ options! {
     "keep", keep_ms, duration, time;
     "begin", begins_at_end, begin, |it| plain(if it { "end" } else { "start" });
     "begin_within", begin_within_ms, duration, time;
+}
+
+/// Restates a node's error, `FIELD VALUE is not between MIN and MAX`, as the option's key and its range
+/// with units.
+#[must_use]
+pub fn queue_option_range(message: &str) -> Option<(&str, String)> {
+    let (subject, range) = message.split_once(" is not between ")?;
+    let (field, (min, max)) = (subject.rsplit(' ').nth(1)?, range.split_once(" and ")?);
+    let bound = |text: &str| {
+        text.parse::<u64>().ok().map(|it| if field.ends_with("_ms") { time(it) } else { plain(it) })
+    };
+    Some((field.trim_end_matches("_ms"), format!("between {} and {}", bound(min)?, bound(max)?)))
+}
+
+fn out_of_range(node: &Node, message: &str) -> anyhow::Error {
+    queue_option_range(message).map_or_else(|| node.at.error(message), |it| node.expected(it.1))
 }
 
 /// The key does not name a unit, so the value must.
@@ -121,7 +137,10 @@ pub(super) fn impacts(
         (tightens(|it| it.idle_timeout_ms()), "idle_timeout can delete the queue with"),
         (new.keep_ms < old.keep_ms, "a shorter keep lets retention delete any of"),
         (new.repeat_window_ms > old.repeat_window_ms, "repeat_window drops the duplicates among"),
-        (discards(new) && !discards(old), "discards the dead letters of"),
+        (
+            discards(new) && (!discards(old) || new.max_deliveries < old.max_deliveries),
+            "discards the dead letters of",
+        ),
     ];
     all.into_iter().filter_map(|(applies, text)| applies.then_some(text))
 }

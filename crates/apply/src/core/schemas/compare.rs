@@ -1,6 +1,6 @@
 //! Plans the changes of all subjects.
 
-use super::file::{Subject, shown_settings, text};
+use super::file::{Subject, public_text, shown_settings};
 use super::rehearsal::{Registration, Rehearsal, Request, send, set_config};
 use crate::core::plan::{Change, Declared, Phase, Plan, Step, differences};
 use crate::core::state::State;
@@ -12,14 +12,13 @@ use ottla_schemas::{subject_path, subject_topic};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-fn add_request(change: &mut Change, (method, path, body): Request) {
-    let operation = match method {
-        "PUT" => Operation::AlterConfigs,
-        "POST" => Operation::Write,
-        _ => Operation::Delete,
-    };
+fn require(change: &mut Change, operation: Operation) {
     let subject = change.name.clone();
     change.require(operation, ResourceKind::Topic, subject_topic(&subject).unwrap_or(&subject));
+}
+
+fn add_request(change: &mut Change, operation: Operation, (method, path, body): Request) {
+    require(change, operation);
     change.steps.push((Phase::Schemas, Step::CallRegistry(method, path, body)));
 }
 
@@ -57,10 +56,11 @@ pub(in crate::core) fn plan(
         let (mut change, old) =
             (new_change(name), state.subjects.get(name).map_or(&Value::Null, |it| &it.config));
         change.fields.extend(differences(&shown_settings(old), &shown_settings(&subject.config)));
-        if !change.fields.is_empty() {
+        // Sensitive values can differ without a visible field.
+        if *old != subject.config {
             let request = set_config(name, &subject.config);
             results.push(send(&mut sandbox, &request).map(drop).map_err(|it| change.error(it)));
-            add_request(&mut change, request);
+            add_request(&mut change, Operation::AlterConfigs, request);
             plan.add(change);
         }
     }
@@ -74,7 +74,7 @@ pub(in crate::core) fn plan(
         change.at = versions[position].at.clone().unwrap_or(change.at);
         match result {
             Err(error) => results.push(Err(change.error(error))),
-            Ok(it) if !it.requests.is_empty() => {
+            Ok(it) if it.request.is_some() => {
                 let previous = added.insert(name, it.stored.clone());
                 add_version(&mut change, previous.as_ref().or(latest), it);
             }
@@ -92,8 +92,7 @@ pub(in crate::core) fn plan(
                         latest["version"].as_i64() > it.stored["version"].as_i64()
                     }) =>
             {
-                plan.warn(&change.error(format_args!(
-                    "this is its version {}, and the cluster has a later one",
+                plan.warn_of_drift(&change.error(format_args!("the file has version {}, but the cluster has a later one: declare that, or remove it with `ottla schema delete --version`",
                     it.stored["version"]
                 )));
             }
@@ -119,20 +118,23 @@ pub(in crate::core) fn plan(
 
 fn add_version(change: &mut Change, previous: Option<&Value>, registration: Registration) {
     let shown = |version: &Value, key| {
-        Some(Vec::from_iter(text(version.get(key)?).split_whitespace()).join(" "))
+        Some(Vec::from_iter(public_text(version.get(key)?).split_whitespace()).join(" "))
     };
     for key in ["version", "schema", "references", "metadata", "ruleSet"] {
         change.field(key, previous.and_then(|it| shown(it, key)), shown(&registration.stored, key));
     }
-    change.field("breaking", None, registration.suspends_checks().then(|| true.to_string()));
-    registration.requests.into_iter().for_each(|it| add_request(change, it));
+    if registration.is_unchecked {
+        change.field("breaking", None, Some(true.to_string()));
+        require(change, Operation::AlterConfigs);
+    }
+    registration.request.into_iter().for_each(|it| add_request(change, Operation::Write, it));
 }
 
 fn delete(plan: &mut Plan, sandbox: &mut Sandbox, mut change: Change) -> Result<()> {
     let request = ("DELETE", subject_path("subjects", &change.name), Value::Null);
     let (versions, _) = send(sandbox, &request).map_err(|it| change.error(it))?;
     change.impacts.push(format!("deletes the versions {versions}"));
-    add_request(&mut change, request);
+    add_request(&mut change, Operation::Delete, request);
     plan.add(change);
     Ok(())
 }

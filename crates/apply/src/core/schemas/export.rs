@@ -1,6 +1,6 @@
 //! Writes subjects so that an empty registry accepts their whole history.
 
-use super::file::{Reference, Subject, Version, shown_settings, text};
+use super::file::{Reference, Subject, Version, is_sensitive, shown_settings, text};
 use super::rehearsal::{Rehearsal, send, set_config};
 use crate::core::state::State;
 use crate::core::writer::{Writer, insert_rows, scalar};
@@ -12,6 +12,16 @@ use toml_edit::{ArrayOfTables, InlineTable, Table};
 
 fn references(stored: &Value) -> impl Iterator<Item = &Value> {
     stored["references"].as_array().into_iter().flatten()
+}
+
+fn has_secrets(state: &State, name: &str) -> bool {
+    let settings = state
+        .subjects
+        .get(name)
+        .and_then(|it| it.config.as_object())
+        .into_iter()
+        .flat_map(|it| it.values());
+    settings.chain(state.live_versions(name).map(|it| &it["metadata"])).any(is_sensitive)
 }
 
 fn declare(state: &State, name: &str) -> Subject {
@@ -45,11 +55,18 @@ fn declare(state: &State, name: &str) -> Subject {
 
 pub(in crate::core) fn export(writer: &mut Writer<'_>, state: &State) -> Result<()> {
     if let Some(global) = state.subjects.get("").filter(|it| it.config != json!({})) {
-        writer
-            .warnings
-            .push(format!("the registry's default settings are not exported: {}", global.config));
+        writer.warnings.push(format!(
+            "the registry's default settings are not exported: {:?}",
+            shown_settings(&global.config)
+        ));
     }
-    let names = BTreeSet::from_iter(state.versions.keys().map(|it| &*it.0));
+    let names = BTreeSet::from_iter(
+        state
+            .versions
+            .keys()
+            .map(|it| &*it.0)
+            .chain(state.subjects.keys().map(String::as_str).filter(|it| !it.is_empty())),
+    );
     let (all, mut sandbox, empty) = (
         BTreeMap::from_iter(names.into_iter().map(|it| (it, declare(state, it)))),
         Sandbox::default(),
@@ -66,10 +83,26 @@ pub(in crate::core) fn export(writer: &mut Writer<'_>, state: &State) -> Result<
         rehearsal.run().into_iter().map(|(name, position, it)| ((name, position), it)),
     );
 
-    for (&name, subject) in all
-        .iter()
-        .filter(|(name, it)| state.subjects.contains_key(**name) && !it.versions.is_empty())
-    {
+    for (&name, subject) in &all {
+        let Some(settings) = state
+            .subjects
+            .get(name)
+            .filter(|it| !subject.versions.is_empty() || it.config != json!({}))
+        else {
+            continue;
+        };
+        if has_secrets(state, name) {
+            writer
+                .warnings
+                .push(format!("subject {name} is not exported, because it has sensitive metadata"));
+            continue;
+        }
+        if settings.mode["mode"] != "READWRITE" {
+            writer.warnings.push(format!(
+                "the mode {} of subject {name} is not exported",
+                settings.mode["mode"]
+            ));
+        }
         let mut versions = ArrayOfTables::new();
         for (position, (version, stored)) in
             subject.versions.iter().zip(state.live_versions(name)).enumerate()
@@ -87,7 +120,9 @@ pub(in crate::core) fn export(writer: &mut Writer<'_>, state: &State) -> Result<
                 ("text", text(&replayed.map_or(stored, |it| &it.stored)["schema"])),
             ]);
             let rows = version.references.iter().zip(references(stored)).map(|(it, stored)| {
-                let index = it.index.filter(|_| state.subjects.contains_key(&it.subject));
+                let index = it.index.filter(|_| {
+                    state.subjects.contains_key(&it.subject) && !has_secrets(state, &it.subject)
+                });
                 let (key, number) = index
                     .map_or(("version", text(&stored["version"])), |it| ("index", it.to_string()));
                 InlineTable::from_iter([
@@ -102,7 +137,7 @@ pub(in crate::core) fn export(writer: &mut Writer<'_>, state: &State) -> Result<
                     .into_iter()
                     .filter_map(|(key, name)| Some((key, stored.get(name)?.to_string()))),
             );
-            table.extend(replayed.filter(|it| it.suspends_checks()).map(|_| ("breaking", true)));
+            table.extend(replayed.filter(|it| it.is_unchecked).map(|_| ("breaking", true)));
             versions.push(table);
             writer.warnings.extend(renumbered_pin(state, name, &stored["version"], position + 1));
         }

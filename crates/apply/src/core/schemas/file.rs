@@ -55,10 +55,19 @@ pub(super) fn text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
+/// Whether metadata marks some of its properties as secret.
+pub(super) fn is_sensitive(metadata: &Value) -> bool {
+    metadata["sensitive"].get(0).is_some()
+}
+
+pub(super) fn public_text(value: &Value) -> String {
+    if is_sensitive(value) { "(sensitive)".to_owned() } else { text(value) }
+}
+
 pub(super) fn shown_settings(config: &Value) -> Options {
     SETTINGS
         .into_iter()
-        .filter_map(|(key, name)| Some((key.to_owned(), text(config.get(name)?))))
+        .filter_map(|(key, name)| Some((key.to_owned(), public_text(config.get(name)?))))
         .collect()
 }
 

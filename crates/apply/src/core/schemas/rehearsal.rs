@@ -14,14 +14,9 @@ pub(super) type Request = (&'static str, String, Value);
 
 pub(super) struct Registration {
     pub(super) stored: Value,
-    /// Empty if the subject already had the version.
-    pub(super) requests: Vec<Request>,
-}
-
-impl Registration {
-    pub(super) fn suspends_checks(&self) -> bool {
-        self.requests.len() > 1
-    }
+    /// `None` if the subject already had the version.
+    pub(super) request: Option<Request>,
+    pub(super) is_unchecked: bool,
 }
 
 pub(super) fn set_config(subject: &str, config: &Value) -> Request {
@@ -56,8 +51,7 @@ impl<'a> Rehearsal<'a> {
                     let Some(references) = references.collect::<Option<Result<Vec<_>>>>() else {
                         return true;
                     };
-                    let result =
-                        references.and_then(|it| self.register(name, subject, version, it));
+                    let result = references.and_then(|it| self.register(name, version, it));
                     numbers.entry(name).or_default().push(
                         result.as_ref().map_or(Value::Null, |it| it.stored["version"].clone()),
                     );
@@ -120,7 +114,6 @@ impl<'a> Rehearsal<'a> {
     fn register(
         &mut self,
         name: &str,
-        subject: &Subject,
         version: &Version,
         references: Vec<Value>,
     ) -> Result<Registration> {
@@ -131,25 +124,18 @@ impl<'a> Rehearsal<'a> {
             body.as_object().into_iter().flatten().all(|(key, it)| stored[key] == *it)
         };
         if let Some(stored) = self.state.live_versions(name).find(is_identical) {
-            return Ok(Registration { stored: stored.clone(), requests: Vec::new() });
+            return Ok(Registration { stored: stored.clone(), request: None, is_unchecked: false });
         }
         let mut request = ("POST", format!("{}/versions", subject_path("subjects", name)), body);
-        let (mut result, mut requests) = (send(self.sandbox, &request), Vec::new());
-        if result.is_err() && version.is_breaking {
-            let mut unchecked = subject.config.clone();
-            (unchecked["compatibility"], unchecked["validateNewSchemas"]) =
-                ("NONE".into(), false.into());
-            requests = vec![set_config(name, &unchecked), set_config(name, &subject.config)];
-            send(self.sandbox, &requests[0])?;
+        let mut result = send(self.sandbox, &request);
+        let is_unchecked = result.is_err() && version.is_breaking;
+        if is_unchecked {
+            request.1 += "?unchecked=true";
             result = send(self.sandbox, &request);
-            send(self.sandbox, &requests[1])?;
         }
         let (stored, is_new) = result?;
-        if is_new {
-            // Later references use this number, so a concurrent registration must fail the request.
-            request.2["version"] = stored["version"].clone();
-            requests.insert(requests.len() / 2, request);
-        }
-        Ok(Registration { stored, requests })
+        // Later references use this number, so a concurrent registration must fail the request.
+        request.2["version"] = stored["version"].clone();
+        Ok(Registration { stored, request: is_new.then_some(request), is_unchecked })
     }
 }

@@ -29,10 +29,10 @@ pub(in crate::core) fn plan(
         (Some(old), None) => {
             if state.in_force(&old.configs.clone().into_iter().collect())?.deletion_protection {
                 return Err(
-                    change.error("first turn off its deletion.protection, in a run of its own")
+                    change.error("first turn off its deletion.protection, in a separate run")
                 );
             }
-            change.unmeasured.push(("deletes", Extent::All));
+            change.unmeasured.push(("deletes its jobs in all queues, and", Extent::All));
             change.require(Operation::Delete, ResourceKind::Topic, name);
             change.steps.push((Phase::DeleteTopics, Step::DeleteTopic));
         }
@@ -43,6 +43,10 @@ pub(in crate::core) fn plan(
                 options: new.options.clone(),
             };
             change.fields.extend(differences(&Options::new(), &shape.fields()));
+            // Reverting a deletion in the files does not bring the records back.
+            if state.restorable_topics.contains(name) {
+                change.impacts.push(format!("the new topic is empty; `ottla topic restore {name}` restores the deleted one instead"));
+            }
             change.require(Operation::Create, ResourceKind::Topic, name);
             let topic = NewTopic {
                 replication_factor: shape.factor,

@@ -51,14 +51,27 @@ pub(crate) fn compare_shapes(
     let (kept, keeps) = (before.total_retention(), after.total_retention());
     let all_if = |applies: bool| applies.then_some(Extent::All);
     let impacts = [
-        ("retention.ms deletes", lowered(kept.ms, keeps.ms).map(Extent::OlderThanMs)),
-        ("retention.bytes deletes", lowered(kept.bytes, keeps.bytes).map(Extent::BeyondBytes)),
+        (
+            "records expire earlier; today that deletes",
+            lowered(kept.ms, keeps.ms).map(Extent::OlderThanMs),
+        ),
+        (
+            "partitions keep fewer bytes; today that deletes",
+            lowered(kept.bytes, keeps.bytes).map(Extent::BeyondBytes),
+        ),
         (
             "compaction keeps only the latest value of each key among",
             all_if(lowered(compaction_lag(&before), compaction_lag(&after)).is_some()),
         ),
         (
-            "leaving the bucket deletes",
+            "compaction removes tombstones earlier among",
+            all_if(
+                after.cleanup_policy.compacts()
+                    && after.delete_retention_ms < before.delete_retention_ms,
+            ),
+        ),
+        (
+            "turning tiered storage off deletes",
             (before.remote_storage_enable && !after.remote_storage_enable)
                 .then_some(Extent::OnlyInBucket),
         ),
@@ -67,7 +80,7 @@ pub(crate) fn compare_shapes(
             all_if(after.unclean_leader_election_enable && !before.unclean_leader_election_enable),
         ),
         (
-            "keys move to other partitions, which ends their order with",
+            "keys move to other partitions, so new records are not ordered after the existing",
             all_if(
                 new.partitions > old.partitions || before.key_partitioner != after.key_partitioner,
             ),

@@ -10,6 +10,7 @@ use ottla_access::{
 };
 use ottla_client::UserChange;
 use ottla_metadata::access_wire::acl_to_wire;
+use ottla_metadata::controller::{MAX_ACLS, MAX_USERS};
 use std::collections::BTreeSet;
 
 /// A deleted user's denials stay, because a certificate or token can have the same name.
@@ -105,6 +106,31 @@ fn alter_account(
         request.superuser = Some(new.is_superuser);
     }
     Ok((!change.fields.is_empty()).then_some(Step::AlterUser(request)))
+}
+
+/// Additions precede removals, so these make no room within a run.
+pub(in crate::core) fn check_limits(plan: &Plan, state: &State) -> Result<()> {
+    let (mut users, mut acls) = (state.users.len(), state.acls.values().map(BTreeSet::len).sum());
+    for change in &plan.changes {
+        for (_, step) in &change.steps {
+            let (count, added, limit, what) = match step {
+                Step::AlterAcls { add, .. } if !add.is_empty() => {
+                    (&mut acls, add.len(), MAX_ACLS, "ACLs")
+                }
+                Step::AlterUser(_) if !state.users.contains_key(&change.name) => {
+                    (&mut users, 1, MAX_USERS, "users")
+                }
+                _ => continue,
+            };
+            *count += added;
+            if *count > limit {
+                return Err(change.error(format_args!(
+                    "a cluster can have {limit} {what}: first remove others, in a separate run"
+                )));
+            }
+        }
+    }
+    Ok(())
 }
 
 /// The superusers and the ACLs on the cluster, after these declarations.

@@ -83,7 +83,9 @@ pub(in crate::core) fn parse(node: &Node, read: Reader<'_>) -> Result<User> {
                     operation,
                     permission,
                 };
-                acl.validate().map_err(|it| resource.at.error(it))?;
+                acl.validate().map_err(|it| {
+                    resource.at.error(it.replace("a prefixed pattern", "`topic_prefix`"))
+                })?;
                 acls.insert(acl);
             }
         }

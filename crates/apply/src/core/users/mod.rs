@@ -3,5 +3,5 @@
 mod compare;
 mod file;
 
-pub(super) use compare::{check_lockout, plan};
+pub(super) use compare::{check_limits, check_lockout, plan};
 pub(super) use file::{User, export, parse};
