@@ -15,8 +15,10 @@ from system.harness.wait import TIMEOUT, wait_until
 from .session import Session
 from .site import Site
 
-# Seconds between the writes of each producer, and the timeout of a poll.
-INTERVAL = 0.1
+# In seconds.
+WRITE_INTERVAL, POLL_TIMEOUT = 0.2, 2
+# Producers wait for the worker, so that a slow machine builds up no backlog.
+MAX_BACKLOG = 6
 
 
 class Application:
@@ -40,14 +42,14 @@ class Application:
             "sasl.username": user,
             "sasl.password": site.password,
         }
-        self.producer = Producer(config | {"enable.idempotence": True})
-        self.transactional = Producer(config | {"transactional.id": f"{team}.checkout"})
+        enter = self.running.enter_context
+        self.producer = enter(Producer(config | {"enable.idempotence": True}))
+        self.transactional = enter(Producer(config | {"transactional.id": f"{team}.checkout"}))
         self.transactional.init_transactions(TIMEOUT)
 
         def on_lost(*arguments: object) -> None:
             self.lost_assignments.append(arguments)
 
-        enter = self.running.enter_context
         group = {"group.id": f"{team}.kafka", "auto.offset.reset": "earliest"}
         self.kafka_consumer = enter(closing(Consumer(config | group)))
         self.kafka_consumer.subscribe([self.topic], on_lost=on_lost)
@@ -60,12 +62,15 @@ class Application:
             "transaction": self._send_transaction,
             "ottla": self._send_ottla,
         }
-        self.loops = [Loop(partial(self._write, it), INTERVAL) for it in self.senders]
+        self.loops = [Loop(partial(self._write, it), WRITE_INTERVAL) for it in self.senders]
         self.loops += map(Loop, (self._read_kafka, self._read_ottla, self._work))
         for loop in self.loops:
             self.running.callback(loop.stop)
 
     def _write(self, source: str) -> None:
+        jobs = self.acknowledged["kafka"] + self.acknowledged["ottla"]
+        if jobs - len(self.read["worker"]) > MAX_BACKLOG:
+            return
         number = self.acknowledged[source]
         self.senders[source](f"{source}.{number}", json.dumps({"source": source, "number": number}))
         self.acknowledged[source] += 1
@@ -85,15 +90,15 @@ class Application:
         self.client.send(self.topic, value, key=key)
 
     def _read_kafka(self) -> None:
-        if (message := self.kafka_consumer.poll(INTERVAL)) is not None:
+        if (message := self.kafka_consumer.poll(POLL_TIMEOUT)) is not None:
             assert not message.error(), message.error()
             self.read["kafka"].append((message.key() or b"").decode())
 
     def _read_ottla(self) -> None:
-        self.read["ottla"] += [(it.key or b"").decode() for it in self.consumer.poll(INTERVAL)]
+        self.read["ottla"] += [(it.key or b"").decode() for it in self.consumer.poll(POLL_TIMEOUT)]
 
     def _work(self) -> None:
-        if job := self.worker.take(INTERVAL):
+        if job := self.worker.take(POLL_TIMEOUT):
             self.read["worker"].append((job.key or b"").decode())
             job.accept()
 
@@ -107,7 +112,7 @@ class Application:
 
     def verify(self) -> None:
         """All acknowledged orders and some later ones reach every reader, in unbroken sessions."""
-        keys = {f"{it}.{n}" for it in self.senders for n in range(self.acknowledged[it] + 10)}
+        keys = {f"{it}.{n}" for it in self.senders for n in range(self.acknowledged[it] + 5)}
         hooks = {it for it in keys if it.startswith("transaction.")}
 
         def pushed() -> list[str]:

@@ -24,8 +24,8 @@ class ClientMixin:
         self.client = test.client
 
     def new_topic(self, partitions):
-        name = uuid.uuid4().hex
-        self.client.create_topic(name, partitions=partitions, config={"key.index": True})
+        name, config = uuid.uuid4().hex, {"key.index": True, "retention.ms": -1}
+        self.client.create_topic(name, partitions=partitions, config=config)
         return name
 
 

@@ -87,14 +87,14 @@ def test_an_unknown_option_is_rejected(capfd):
 @pytest.mark.quick
 def test_an_invalid_declaration_is_reported_with_its_line(tmp_path):
     (path := tmp_path / "shop.toml").write_text("[topics.orders]\npartitons = 5\n")
-    with pytest.raises(ClusterError, match=r"(?s)shop\.toml:2\b.*partitions"):
+    with pytest.raises(ClusterError, match=r"shop\.toml:2: .*`partitions`\?$"):
         Cluster(binary=binary(), apply=path)
 
 
 def test_a_skipped_declaration_is_reported(tmp_path, capsys):
     (tmp_path / "shop.toml").write_text('[users.shop]\npassword_file = "missing.password"\n')
     with Cluster(binary=binary(), secure=True, apply=str(tmp_path)):
-        assert "missing.password" in capsys.readouterr().err
+        assert "shop.toml:2" in capsys.readouterr().err
 
 
 DECLARING_TESTS = """

@@ -2,7 +2,7 @@ import { spawn, type ChildProcess } from "node:child_process";
 import type { Socket } from "node:net";
 import { createInterface } from "node:readline";
 
-const MAX_STDERR_BYTES = 8 * 1024;
+const MAX_STDERR_LENGTH = 8 * 1024;
 
 /** The cluster did not start, or a command failed. */
 export class ClusterError extends Error {
@@ -24,6 +24,16 @@ export type Event =
   | { event: "done"; node: number }
   | { event: "error"; message: string };
 
+/** Errors and warnings are JSON, except for usage errors and panics. */
+function message(line: string): string {
+  try {
+    const { error, warning } = JSON.parse(line);
+    return error ?? warning ?? line;
+  } catch {
+    return line;
+  }
+}
+
 /** An `ottla dev --fixture` process, which cleans up when its standard input closes. */
 export class Fixture {
   readonly #child: ChildProcess;
@@ -37,11 +47,12 @@ export class Fixture {
       env,
       detached: true,
     });
-    let stderr = Buffer.alloc(0);
-    child.stderr.on("data", (data) => {
+    let stderr = "";
+    createInterface(child.stderr).on("line", (line) => {
+      const text = `${message(line)}\n`;
       // Warnings, such as one about a skipped declaration, appear in no error.
-      process.stderr.write(data);
-      stderr = Buffer.concat([stderr, data]).subarray(-MAX_STDERR_BYTES);
+      process.stderr.write(text);
+      stderr = (stderr + text).slice(-MAX_STDERR_LENGTH);
     });
     // A write fails only if the process has ended, which `next` reports.
     child.stdin.on("error", () => {});

@@ -30,7 +30,7 @@ test("declaration files are applied, and an error names its line", async (t) => 
   assert.equal(await cluster.leader("mails"), 1);
 
   writeFileSync(shop, "[topics.orders]\npartitons = 5\n");
-  const error = { name: "ClusterError", message: /shop\.toml:2\b.*partitions/s };
+  const error = { name: "ClusterError", message: /shop\.toml:2: .*`partitions`\?$/m };
   await assert.rejects(Cluster.start({ apply: folder }), error);
 });
 

@@ -8,7 +8,7 @@ import tempfile
 import threading
 import weakref
 from collections.abc import Iterable, Mapping
-from contextlib import AbstractContextManager, ExitStack
+from contextlib import AbstractContextManager, ExitStack, suppress
 from pathlib import Path
 from typing import Any, NamedTuple, Self
 
@@ -122,7 +122,8 @@ class Cluster:
         descriptor = self._stderr.fileno()
         data = os.pread(descriptor, os.fstat(descriptor).st_size, self._stderr_offset)
         self._stderr_offset += len(data)
-        print(text := data.decode(errors="replace"), end="", file=sys.stderr)
+        text = "".join(f"{_message(it.decode(errors='replace'))}\n" for it in data.splitlines())
+        print(text, end="", file=sys.stderr)
         return text
 
     def _command(self, line: str) -> int:
@@ -180,6 +181,15 @@ class Cluster:
 
     def __exit__(self, *_: object) -> None:
         self.close()
+
+
+def _message(line: str) -> str:
+    """Errors and warnings are JSON, except for usage errors and panics."""
+    with suppress(ValueError):
+        match json.loads(line):
+            case {"error": str(text)} | {"warning": str(text)}:
+                return text
+    return line
 
 
 _clusters: weakref.WeakSet[Cluster] = weakref.WeakSet()
