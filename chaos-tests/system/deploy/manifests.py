@@ -13,19 +13,22 @@ CHART = DEPLOY / "helm/ottla"
 # The oldest release that the chart is for, and the newest that there are schemas of.
 RELEASES = ["1.28", "1.37"]
 
+# Argo CD passes every kind of its cluster to `helm template`.
+ARGO_CD = ["--api-versions=apps/v1", "--api-versions=apps/v1/StatefulSet"]
+
 # As deploy/kubernetes/secure has it.
 SECURE = """
 security: {certificates: ottla-certs, passwordSecret: ottla-superuser}
 """
 
 
-def helm(*arguments, values=None, **options):
+def helm(*arguments, values=None, tool="helm", **options):
     extra = [] if values is None else ["--values", "-"]
-    return run(conda("helm"), *arguments, *extra, input=values, **options)
+    return run(conda(tool), *arguments, *extra, input=values, **options)
 
 
-def template(values=None, chart=CHART, **options):
-    return helm("template", "--namespace=ottla", "ottla", chart, values=values, **options)
+def template(values=None, chart=CHART, flags=(), **options):
+    return helm("template", "--namespace=ottla", "ottla", chart, *flags, values=values, **options)
 
 
 def documents(text):

@@ -22,6 +22,11 @@ REJECTED = {
     "options: {node_id: 7}": "node_id",
     "image: {tag: 0.3.0}": "needs Ottla 0.4",
     "extraEnv: [{name: OTTLA_CLUSTER_ID, value: a}]": "already set OTTLA_CLUSTER_ID",
+    "foundCluster: 'false'": "foundCluster",
+    "skipChecks: always": "skipChecks",
+    "apply: {files: {shop: {toml: a}}}": "escape the dots",
+    "apply: {files: {../shop.toml: a}}": "must be a relative path",
+    "{image: {tag: 0.4.0}, apply: {configMap: a}}": "needs Ottla 0.5",
     "replica: 3": "replica",
     "options: {advertise: 'a:7401'}": "options.advertise would give every pod the same",
     "options: {kafka_advertise: 'a:9092'}": "options.kafka_advertise would give every pod",
@@ -149,6 +154,20 @@ def test_journal_volume():
     assert mount in spec["template"]["spec"]["containers"][0]["volumeMounts"]
 
 
+@pytest.mark.parametrize(
+    ("values", "expected"),
+    [
+        ("", "/etc/ottla/bucket-secret"),
+        ("image: {tag: 0.4.0}", None),
+        ("extraEnv: [{name: AWS_SESSION_TOKEN, value: a}]", None),
+        ("options: {remote_storage_credentials: instance}", "instance"),
+    ],
+)
+def test_bucket_credentials(values: str, expected: str | None) -> None:
+    objects = render("bucket: {credentialsSecret: a}\n" + values)
+    assert variables(objects).get("OTTLA_REMOTE_STORAGE_CREDENTIALS") == expected
+
+
 def test_ids_can_be_left_to_the_platform():
     text = template("omitIds: true").stdout
     assert "runAsNonRoot: true" in text and "65532" not in text
@@ -191,6 +210,7 @@ def test_reused_values() -> None:
         (chart / "values.yaml").write_text(yaml.safe_dump(defaults))
         for values in (
             "{}",
+            "{apply: {files: {a.toml: a}}, argoCD: {hooks: true}, foundCluster: true}",
             "{serviceAccount: {create: true}, podSecurityContext: {runAsUser: 7}}",
             "external: {type: LoadBalancer, host: 'a{id}'}",
             SECURE + "external: {type: NodePort}\nmonitoring: {podMonitor: true, basicAuth: a}",

@@ -4,6 +4,7 @@ the schemas of those who will read it.
 Not its job: running any of it (test_compose.py, ../kubernetes).
 """
 
+import functools
 import json
 import pathlib
 import re
@@ -19,7 +20,7 @@ from system.harness.process import run
 from system.harness.tools import conda
 
 from .engine import DEPLOY, Failed
-from .manifests import CHART, SECURE, check_schemas, documents, helm, template
+from .manifests import ARGO_CD, CHART, SECURE, check_schemas, documents, helm, template
 from .prometheus import installed
 
 pytestmark = pytest.mark.deploy
@@ -82,7 +83,7 @@ def plain(values=None):
     objects, options = documents(template(values).stdout), {}
     pod = objects["StatefulSet", "ottla"]["spec"]["template"]
     # An overlay would not update the revision.
-    del pod["metadata"]["annotations"]
+    del pod["metadata"]["annotations"]["ottla/revision"]
     for container in pod["spec"]["initContainers"] + pod["spec"]["containers"]:
         env = container["env"]
         options |= {it["name"]: it["value"] for it in env if "$(" not in it.get("value", "$(")}
@@ -93,10 +94,15 @@ def plain(values=None):
 
 def test_plain_manifests(pytestconfig):
     objects, options = plain()
+    hook = [
+        it for key, it in documents(template(flags=ARGO_CD).stdout).items() if key not in objects
+    ]
+    dump = functools.partial(
+        yaml.safe_dump_all, sort_keys=False, default_flow_style=None, width=200
+    )
     files = {
-        PLAIN: yaml.safe_dump_all(
-            objects.values(), sort_keys=False, default_flow_style=None, width=200
-        ),
+        PLAIN: dump(objects.values()),
+        DEPLOY / "kubernetes/argocd/keep-claims.yaml": dump(hook),
         PLAIN.with_suffix(".env"): "".join(f"{name}={it}\n" for name, it in options.items()),
     }
     for file, text in files.items():
@@ -104,7 +110,7 @@ def test_plain_manifests(pytestconfig):
             file.write_text(HEADER + text)
         assert file.read_text() == HEADER + text, "run with --write"
     built = {}
-    for overlay in ("base", "found"):
+    for overlay in ("base", "found", "argocd"):
         folder = DEPLOY / "kubernetes" / overlay
         built[overlay] = documents(run(conda("kubectl"), "kustomize", folder).stdout)
         check_schemas(built[overlay])
@@ -116,7 +122,7 @@ def test_plain_manifests(pytestconfig):
         raise Failed(f"a cluster is founded by a ConfigMap alone, not by {different}")
     join = [
         built[overlay]["ConfigMap", "ottla-startup"]["data"]["OTTLA_FORMAT_JOIN"]
-        for overlay in built
+        for overlay in ("base", "found")
     ]
     if join != ["true", "false"]:
         raise Failed(f"blank disks: base and found say {join}")

@@ -20,6 +20,7 @@ def machine(pytestconfig, tmp_path_factory):
     with ExitStack() as stack:
         machine = Machine(tmp_path_factory.mktemp("kube"), stack)
         machine.import_ottla(VERSION, binary())
+        machine.import_kubectl()
         yield machine
 
 

@@ -1,5 +1,6 @@
 """The release `ottla` in the namespace `ottla`, operated as docs/kubernetes.md describes."""
 
+import functools
 import json
 import os
 import re
@@ -10,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from system.harness.process import run
-from system.harness.tools import ROOT, binary
+from system.harness.tools import ROOT, binary, conda
 from system.harness.wait import wait_until
 
 from .machine import search_path
@@ -45,6 +46,9 @@ class Installation:
         repository, _, tag = image.rpartition(":")
         self.add_values(image={"repository": repository, "tag": tag}, kafka=True)
         self.add_values(antiAffinity="preferred", resources={"requests": {"cpu": "200m"}})
+
+    def use_helm(self, tool: str) -> None:
+        (self.folder / "bin/helm").symlink_to(conda(tool))
 
     def add_values(self, **values: object) -> None:
         with (self.folder / "ottla.yaml").open("a") as file:
@@ -103,6 +107,15 @@ class Installation:
     def wait_healthy(self) -> None:
         self.kubectl("rollout", "status", "statefulset/ottla", "--timeout=5m")
         self.ottla("cluster", "health", "--watch", "--exit-when-healthy", "--timeout=3m")
+
+    def assert_no_cluster_after_losing_volumes(self) -> None:
+        self.kubectl("delete", "pvc", "--all", "--wait=false")
+        self.kubectl("delete", "pods", "--all", "--grace-period=1")
+        for node in 1, 2, 3:
+            log = functools.partial(
+                self.kubectl, "logs", f"ottla-{node}", "-c=format", "--previous", check=False
+            )
+            assert "is blank and was not formatted" in wait_until("an error", log, interval=1)
 
     def assert_rejected(self, reason: str, command: str, *flags: object) -> str:
         """Helm fails, prints the reason, and changes nothing. Returns its message."""

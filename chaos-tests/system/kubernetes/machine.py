@@ -51,11 +51,17 @@ class Machine:
         config = {"Entrypoint": ["/usr/bin/ottla"], "Env": env, "User": "65532:65532"}
         self._import(f"{REPOSITORY}:{tag}", program, ["ottla"], config)
 
+    def import_kubectl(self) -> None:
+        """Stands in for the image of the chart's hook."""
+        config = {"Env": ["PATH=/usr/bin"]}
+        self._import("registry.k8s.io/kubectl:v1.34.3", conda("kubectl"), ["kubectl"], config)
+
     def _import(self, image: str, program: Path, names: list[str], config: object) -> None:
         with tempfile.TemporaryDirectory() as directory:
             folder = Path(directory)
             with tarfile.open(folder / "layer.tar", "w", dereference=True) as layer:
-                for library in libraries(program):
+                # kubectl needs the shell's loader, although ldd lists nothing for it.
+                for library in libraries(program) or libraries("/bin/sh"):
                     layer.add(library)
                 layer.add(program, "program")
                 for name in names:

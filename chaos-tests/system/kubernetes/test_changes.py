@@ -10,6 +10,7 @@ from system.harness.process import run
 from system.harness.tools import BUILD_TIMEOUT, ROOT
 from system.harness.wait import wait_until
 
+from .argo_cd import wait_for_hook
 from .load import TOPIC, under_load
 from .machine import VERSION
 
@@ -175,7 +176,8 @@ def test_an_installation_of_0_3_upgrades_in_place(site, machine):
         site.ottla("cluster", "features", "--upgrade")
         site.helm("upgrade")
         site.helm("test")
-        assert [it["metadata"]["name"] for it in site.get("configmaps")] == ["ottla-startup"]
+        names = [it["metadata"]["name"] for it in site.get("configmaps")]
+        assert names == ["ottla-founded", "ottla-startup"]
 
 
 def test_plain_manifests(site, machine):
@@ -186,6 +188,8 @@ def test_plain_manifests(site, machine):
     # The anti-affinity ignores a machine without its label.
     manifest.write_text(manifest.read_text().replace("kubernetes.io/hostname", "absent"))
     site.follow("Without Helm")
+    site.kubectl("apply", "-k", base.with_name("argocd"))
+    assert not wait_for_hook(site, "ottla-keep-claims")
     with under_load(site) as load:
         assert "is safe" in site.follow("Without Helm", 1)
         options = (base / "ottla.env").read_text()

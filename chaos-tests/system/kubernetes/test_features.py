@@ -18,6 +18,7 @@ from system.deploy.manifests import documents
 from system.harness.ports import is_listening
 from system.harness.process import Process
 from system.harness.tools import binary, conda
+from system.harness.wait import wait_until
 
 from .installation import CHART, blocks
 from .load import under_load
@@ -136,10 +137,15 @@ def test_a_bucket_and_extended_pods(site, machine, stack, monkeypatch):
         "--address",
         address,
     ]
-    env = {"MINIO_ROOT_USER": key, "MINIO_ROOT_PASSWORD": secret, "MINIO_UPDATE": "off"}
-    minio = stack.enter_context(Process(command, site.folder / "minio.log", env))
-    with machine.host.entered():
-        minio.wait_ready(lambda: is_listening(9000, machine.host.address))
+
+    def start_minio(password: str) -> Process:
+        env = {"MINIO_ROOT_USER": key, "MINIO_ROOT_PASSWORD": password, "MINIO_UPDATE": "off"}
+        process: Process = stack.enter_context(Process(command, site.folder / "minio.log", env))
+        with machine.host.entered():
+            process.wait_ready(lambda: is_listening(9000, machine.host.address))
+        return process
+
+    minio = start_minio(secret)
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", key)
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", secret)
     site.follow("Tiered storage")
@@ -172,6 +178,14 @@ def test_a_bucket_and_extended_pods(site, machine, stack, monkeypatch):
         site.assert_rejected(
             "remote_encryption_keys", "upgrade", "--set=bucket.keysSecret=registry"
         )
-    site.ottla("bucket", "flush")
+        containers = [site.container(node)["containerID"] for node in (1, 2, 3)]
+        minio.terminate()
+        minio.wait()
+        start_minio("a rotated key")
+        patch = {"stringData": {"AWS_SECRET_ACCESS_KEY": "a rotated key"}}
+        site.kubectl("patch", "secret/ottla-bucket", "-p", json.dumps(patch))
+    flush = ["kubectl", "-n=ottla", "exec", "ottla-2", "--", "ottla", "bucket", "flush"]
+    wait_until("an upload", lambda: site.run(*flush, check=False).returncode, 0, interval=1)
+    assert [site.container(node)["containerID"] for node in (1, 2, 3)] == containers
     site.ottla("bucket", "verify", "--deep")
     assert list(bucket.rglob("*.manifest"))

@@ -39,6 +39,8 @@ def test_journal_volumes_are_added_and_outlast_a_data_volume(site):
 
 def test_one_volume_recovers_a_secured_cluster(site):
     site.follow("Security and monitoring")
+    # Their hook must not wait for the lost quorum.
+    site.add_values(apply={"files": {"shop.toml": "[users.shop]\nabsent = true"}})
     site.follow("Install")
     with under_load(site, is_secured=True, has_outage=True):
         site.wait_healthy()

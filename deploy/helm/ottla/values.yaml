@@ -10,9 +10,8 @@ image:
 # 1 to 64 characters of [A-Za-z0-9_-]. Do not change it: the data directories store it.
 clusterId: ottla
 
-# Set to true only for the first start: it formats blank disks without a quorum. Otherwise formatting waits
-# for a majority of the voters, which prevents a second cluster from forming after disks are lost. Changing
-# it restarts no pods.
+# Lets blank disks form a new cluster: true, or the last day (UTC) on which they may, such as "2027-01-31".
+# Use a date in Git. It has no effect once the ConfigMap ottla-founded exists. Changing it restarts no pods.
 foundCluster: false
 
 # The number of nodes; their ids are 1 to `replicas`. Before lowering it, run `ottla cluster drain` and
@@ -35,20 +34,40 @@ rest: false
 
 # Secrets of tiered storage. Set the bucket itself in `options`.
 bucket:
-  # With the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  # With the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_SESSION_TOKEN.
+  # Nodes reload them.
   credentialsSecret: ""
   # With the encryption keys under the key `keys`.
   keysSecret: ""
+
+# Declarations (docs/apply.md) that a hook applies after each install, upgrade or sync.
+apply:
+  # Contents by relative path, such as shop.toml or schemas/order.proto. At most 1 MiB in total.
+  files: {}
+  # An existing ConfigMap with more files.
+  configMap: ""
+  # A Secret whose keys become the files in secrets/.
+  secret: ""
+  # The topics, queues and subjects whose records a change may destroy or move.
+  allow: []
+
+argoCD:
+  # Whether `helm template` renders the hooks for Argo CD: true, false, or auto, which detects Argo CD.
+  hooks: auto
+  # Of the hook that annotates the volume claims. Default: registry.k8s.io/kubectl:v1.34.3.
+  kubectlImage: ""
 
 # With OnDelete, a pod gets a change only when you delete it.
 updateStrategy: RollingUpdate
 # Ids of nodes whose next pod waits in its init container, for offline commands.
 pausedNodes: []
-# The Helm revision that skips the safety checks. A rejection prints the number to use.
+# The Helm revision, or the id of a change, that skips the safety checks. A rejection prints both.
 skipChecks: 0
-# The pods that run those checks and `helm test`.
+# The pods that run those checks, `helm test` and the other hooks.
 hooks:
   timeoutSeconds: 120
+  # How long hooks wait for the cluster, after founding it and before applying declarations.
+  waitSeconds: 240
   # Default: requests of 50m and 64Mi, and limits of 1 CPU and 512Mi.
   resources: {}
   # Override podAnnotations and podLabels, for example to omit a sidecar that never exits.

@@ -44,6 +44,7 @@ kind: StatefulSet
 metadata:
   name: ottla
   labels: {app.kubernetes.io/name: ottla, app.kubernetes.io/instance: ottla, app.kubernetes.io/version: 0.5.0}
+  annotations: {argocd.argoproj.io/sync-options: 'Prune=false,Delete=false'}
 spec:
   serviceName: ottla-nodes
   replicas: 3
@@ -56,6 +57,7 @@ spec:
   template:
     metadata:
       labels: {app.kubernetes.io/name: ottla, app.kubernetes.io/instance: ottla}
+      annotations: {argocd.argoproj.io/sync-options: Prune=false}
     spec:
       terminationGracePeriodSeconds: 150
       automountServiceAccountToken: false
@@ -85,6 +87,7 @@ spec:
         envFrom:
         - configMapRef: {name: ottla}
         - configMapRef: {name: ottla-startup}
+        - configMapRef: {name: ottla-founded, optional: true}
         image: ottla:0.5.0
         imagePullPolicy: IfNotPresent
         env:
@@ -158,7 +161,9 @@ spec:
         envFrom:
         - configMapRef: {name: ottla}
   volumeClaimTemplates:
-  - metadata:
+  - apiVersion: v1
+    kind: PersistentVolumeClaim
+    metadata:
       name: data
       labels: {app.kubernetes.io/name: ottla, app.kubernetes.io/instance: ottla}
     spec:

@@ -72,6 +72,10 @@ values file as floats, which would print as 1.34217728e+08. */ -}}
 {{ get (.Values.options | default dict) "access_control" | default (empty .Values.security.certificates | ternary "off" .Values.security.accessControl) }}
 {{- end -}}
 
+{{- define "ottla.isImage04" -}}
+{{- if regexMatch `^v?0\.4\b` (.Values.image.tag | default "") }}true{{ end -}}
+{{- end -}}
+
 {{- /* `options` and the options that other values imply, as a JSON object of strings. */ -}}
 {{- define "ottla.options" -}}
 {{- $options := dict -}}
@@ -81,6 +85,14 @@ values file as floats, which would print as 1.34217728e+08. */ -}}
 {{- end -}}
 {{- if .Values.rest -}}
   {{- $_ := set $options "rest_listen" (print .Values.listenHost ":7601") -}}
+{{- end -}}
+{{- /* Ottla 0.4 cannot read a directory, and the option would override credentials in extraEnv. */ -}}
+{{- $usesVariables := include "ottla.isImage04" . -}}
+{{- range .Values.extraEnv -}}
+  {{- $usesVariables = or $usesVariables (has .name (list "AWS_SESSION_TOKEN" "OTTLA_REMOTE_STORAGE_CREDENTIALS")) -}}
+{{- end -}}
+{{- if and (.Values.bucket).credentialsSecret (not $usesVariables) -}}
+  {{- $_ := set $options "remote_storage_credentials" "/etc/ottla/bucket-secret" -}}
 {{- end -}}
 {{- if (.Values.bucket).keysSecret -}}
   {{- $_ := set $options "remote_encryption_keys" "/etc/ottla/bucket/keys" -}}

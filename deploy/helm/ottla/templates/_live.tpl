@@ -4,6 +4,7 @@
   replicas, ready     the highest ordinal, and the number of ready pods
   claim               the spec of the volume claim template
   hasOldPods          whether a pod reads its options from a ConfigMap, as in chart 0.3
+  hasPausedNodes      whether the installed revision pauses a node
   revision            that of the pod template
   isRollingOut        whether Kubernetes is replacing a pod, or still has to
   isStuck             whether a pod has failed, or has not been ready for a minute
@@ -14,6 +15,8 @@
 {{- $namespace := .Release.Namespace -}}
 {{- with lookup "v1" "Pod" $namespace "" -}}
   {{- $live = dict "clusterIds" list "voters" list "replicas" 0 "ready" 0 -}}
+  {{- $startup := lookup "v1" "ConfigMap" $namespace (print $name "-startup") -}}
+  {{- $_ := set $live "hasPausedNodes" (ne (dig "data" "OTTLA_PAUSED_NODES" "" $startup) "") -}}
   {{- $specs := list -}}
   {{- range .items -}}
     {{- if eq (.spec.subdomain | default "") (print $name "-nodes") -}}

@@ -56,6 +56,8 @@ spec:
         {{- end }}
       envFrom:
         - configMapRef: {name: {{ include "ottla.name" . }}-startup}
+        # The last source wins.
+        - configMapRef: {name: {{ include "ottla.name" . }}-founded, optional: true}
       {{- include "ottla.container" . | nindent 6 }}
         {{- with $password }}
         {{ . }}

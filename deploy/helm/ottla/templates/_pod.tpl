@@ -62,6 +62,7 @@ container restarts with that of its own revision. */ -}}
 - name: OTTLA_CONFIG
   value: /etc/ottla/external-addresses/$(OTTLA_NODE_ID).toml
 {{- end }}
+{{- /* Used only if remote_storage_credentials is unset. */}}
 {{- with $secret := (.Values.bucket).credentialsSecret }}
 {{- range list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" }}
 - name: {{ . }}
@@ -79,6 +80,12 @@ container restarts with that of its own revision. */ -}}
 {{- merge $addresses (.Values.podAnnotations | default dict) | toYaml -}}
 {{- end -}}
 
+{{- define "ottla.securityContext" -}}
+{{- $context := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) -}}
+securityContext:
+  {{- mergeOverwrite $context (.Values.securityContext | default dict) | toYaml | nindent 2 }}
+{{- end -}}
+
 {{- /* Ends with the list of mounts, which the caller may extend. */ -}}
 {{- define "ottla.container" -}}
 {{- $env := include "ottla.env" . -}}
@@ -94,9 +101,7 @@ env:
   {{- end }}
   - {{ toJson $extra }}
   {{- end }}
-{{- $context := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) }}
-securityContext:
-  {{- mergeOverwrite $context (.Values.securityContext | default dict) | toYaml | nindent 2 }}
+{{ include "ottla.securityContext" . }}
 volumeMounts:
   - {name: data, mountPath: /var/lib/ottla}
   {{- if (.Values.storage.journal).size }}
@@ -104,6 +109,9 @@ volumeMounts:
   {{- end }}
   {{- if .Values.security.certificates }}
   - {name: certificates, mountPath: /etc/ottla/certs, readOnly: true}
+  {{- end }}
+  {{- if (.Values.bucket).credentialsSecret }}
+  - {name: bucket-secret, mountPath: /etc/ottla/bucket-secret, readOnly: true}
   {{- end }}
   {{- if (.Values.bucket).keysSecret }}
   - {name: bucket, mountPath: /etc/ottla/bucket, readOnly: true}
@@ -131,6 +139,10 @@ volumeMounts:
 - name: password
   secret: {secretName: {{ quote . }}, defaultMode: 0440}
 {{- end }}
+{{- end }}
+{{- with (.Values.bucket).credentialsSecret }}
+- name: bucket-secret
+  secret: {secretName: {{ quote . }}, defaultMode: 0440}
 {{- end }}
 {{- with (.Values.bucket).keysSecret }}
 - name: bucket

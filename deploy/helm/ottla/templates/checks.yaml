@@ -1,52 +1,5 @@
 {{- /* Rejects unsafe changes: here if Kubernetes knows enough, and otherwise in a hook that has the
-new image and configuration. `helm template` gets no hooks, which kubectl would apply as pods. */ -}}
-
-{{- define "ottla.hook" -}}
-{{- $hook := . -}}
-{{- with .root }}
----
-apiVersion: v1
-kind: Pod
-metadata:
-  name: {{ include "ottla.name" . }}-{{ $hook.name }}
-  labels:
-    # Not the nodes' name, which Services and the disruption budget select.
-    app.kubernetes.io/name: ottla-check
-    app.kubernetes.io/instance: {{ .Release.Name }}
-    apps.kubernetes.io/pod-index: "1"
-    {{- with merge dict ((.Values.hooks).podLabels | default dict) (.Values.podLabels | default dict) }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
-  annotations:
-    helm.sh/hook: {{ $hook.events }}
-    # `helm test --logs` needs its pod afterwards.
-    helm.sh/hook-delete-policy: before-hook-creation{{ if ne $hook.events "test" }},hook-succeeded{{ end }}
-    {{- merge (dict "helm.sh/hook-output-log-policy" "hook-failed") ((.Values.hooks).podAnnotations | default dict) (include "ottla.podAnnotations" . | fromYaml) | toYaml | nindent 4 }}
-spec:
-  restartPolicy: Never
-  # Ends the wait for an image or a Secret that does not exist.
-  activeDeadlineSeconds: {{ (.Values.hooks).timeoutSeconds | default 120 | int }}
-  terminationGracePeriodSeconds: 1
-  {{- include "ottla.podSpec" . | nindent 2 }}
-  {{- $account := include "ottla.serviceAccount" . }}
-  {{- /* The chart's own account may not exist yet. */}}
-  {{- if and $account (or (not .Values.serviceAccount.create) (ne $hook.name "check") (lookup "v1" "ServiceAccount" .Release.Namespace $account)) }}
-  serviceAccountName: {{ quote $account }}
-  {{- end }}
-  volumes:
-    {{- range $name, $_ := include "ottla.claims" . | fromJson }}
-    - {name: {{ $name }}, emptyDir: {}}
-    {{- end }}
-    {{- include "ottla.volumes" . | trim | nindent 4 }}
-  containers:
-    - name: check
-      args: {{ toJson $hook.args }}
-      {{- include "ottla.container" . | nindent 6 }}
-        {{ include "ottla.passwordMount" . }}
-      {{- $resources := dict "requests" (dict "cpu" "50m" "memory" "64Mi") "limits" (dict "cpu" "1" "memory" "512Mi") }}
-      resources: {{ (.Values.hooks).resources | default $resources | toJson }}
-{{- end }}
-{{- end -}}
+new image and configuration. `helm template` gets none of these, which kubectl would apply as pods. */ -}}
 
 {{- if regexMatch `^v?0\.[0-3]\.` (.Values.image.tag | default "") -}}
   {{- fail (printf "image.tag is %s, but this chart needs Ottla 0.4 or newer: change both in one upgrade" .Values.image.tag) -}}
@@ -65,9 +18,10 @@ spec:
     {{- end -}}
   {{- end -}}
 
-  {{- /* Tied to one revision, because --reuse-values would keep a flag forever. */ -}}
-  {{- if ne (int .Values.skipChecks) .Release.Revision -}}
-    {{- $howToSkip := "To override the checks once, add --set skipChecks=%d" -}}
+  {{- /* Tied to one revision or one change, because --reuse-values and Git would keep a flag forever. */ -}}
+  {{- $change := list $revision $restarts (int .Values.replicas) | toJson | sha256sum | trunc 10 | print "change-" -}}
+  {{- if and (ne (int .Values.skipChecks) .Release.Revision) (ne (toString .Values.skipChecks) $change) -}}
+    {{- $howToSkip := print "To override the checks once, add --set skipChecks=%d, or commit `skipChecks: " $change "`" -}}
     {{- $override := printf $howToSkip .Release.Revision -}}
     {{- if not $live.claim -}}
       {{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items -}}

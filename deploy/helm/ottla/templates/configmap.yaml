@@ -7,7 +7,7 @@ metadata:
   labels:
     {{- include "ottla.labels" . | nindent 4 }}
 data:
-  OTTLA_FORMAT_JOIN: {{ not .Values.foundCluster | quote }}
+  OTTLA_FORMAT_JOIN: {{ not (include "ottla.founds" .) | quote }}
   OTTLA_PAUSED_NODES: {{ join "," .Values.pausedNodes | quote }}
 {{- /* Pods of chart 0.3 need their ConfigMaps, unchanged, until the last of them is replaced. */}}
 {{- if (include "ottla.live" . | fromJson).hasOldPods }}

@@ -7,6 +7,9 @@ metadata:
   name: {{ include "ottla.name" . }}
   labels:
     {{- include "ottla.labels" . | nindent 4 }}
+  annotations:
+    # Argo CD spares every claim while its StatefulSet exists.
+    argocd.argoproj.io/sync-options: Prune=false,Delete=false
 spec:
   serviceName: {{ include "ottla.name" . }}-nodes
   replicas: {{ int .Values.replicas }}
@@ -28,11 +31,15 @@ spec:
         {{- toYaml . | nindent 8 }}
         {{- end }}
       annotations:
-        {{- set (include "ottla.podAnnotations" . | fromYaml) "ottla/revision" (include "ottla.revision" .) | toYaml | nindent 8 }}
+        {{- /* Pods have no owner while the StatefulSet is being replaced. */}}
+        {{- $own := dict "ottla/revision" (include "ottla.revision" .) "argocd.argoproj.io/sync-options" "Prune=false" }}
+        {{- merge $own (include "ottla.podAnnotations" . | fromYaml) | toYaml | nindent 8 }}
     {{- include "ottla.nodeSpec" . | nindent 4 }}
   volumeClaimTemplates:
     {{- range $name, $claim := include "ottla.claims" . | fromJson }}
-    - metadata:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: {{ $name }}
         labels:
           {{- include "ottla.selector" $ | nindent 10 }}
