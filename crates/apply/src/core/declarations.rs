@@ -69,7 +69,9 @@ impl Declarations {
             .filter_map(|it| Some(it.1.as_mut()?.password.take_if(|it| it.text.is_none())?.at));
         pushes
             .chain(passwords)
-            .map(|at| format!("{at}: skipped, because a secret's file does not exist"))
+            .map(|at| {
+                format!("{at}: this password or push is skipped, because its file does not exist")
+            })
             .collect()
     }
 
