@@ -130,12 +130,10 @@ def test_serialized_records_are_valid_and_decoded(shared: DevCluster, tmp_path: 
     """Covers references, logical and well-known types, nested messages, keys and GUIDs."""
     cases = all_cases(SchemaRegistryClient({"url": Rest(shared).url}), tmp_path)
     with ottla.Client(shared.bootstrap) as client:
-        client.create_topic("cases", partitions=1)
         for case in cases:
             parts = {"key": case.key, "value": case.value}.items()
             options = {f"schema.{name}.validation": "full" for name, it in parts if it.json}
             headers = {f"__{name}_schema_id": it.header for name, it in parts if it.header}
             client.create_topic(case.name, partitions=1, config=options)
-            for topic in case.name, "cases":
-                client.send(topic, case.value.data, key=case.key.data, headers=headers)
-    compare_records(shared.cli.records("cases"), cases)
+            client.send(case.name, case.value.data, key=case.key.data, headers=headers)
+    compare_records([it for case in cases for it in shared.cli.records(case.name)], cases)
