@@ -68,6 +68,15 @@ pub mod v1 {
         }
     }
 
+    // Released clients have these traits, which prost does not derive for a message with a map.
+    impl Eq for TopicSummary {}
+
+    impl std::hash::Hash for TopicSummary {
+        fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
+            (&self.name, &self.topic_id).hash(state);
+        }
+    }
+
     /// Omits the secrets, and the URL because it may contain a token.
     impl std::fmt::Debug for Push {
         fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
