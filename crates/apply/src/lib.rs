@@ -12,7 +12,7 @@ mod read;
 
 pub use core::documents::{Documents, SECTIONS, Scope};
 pub use core::plan::{Change, Field, Plan};
-pub use core::queues::queue_option_range;
+pub use core::queues::{queue_option_range, queue_options};
 pub use execute::execute;
 pub use files::load;
 pub use measure::preview_topic;

@@ -201,33 +201,10 @@ pub(super) async fn run(args: Set) -> anyhow::Result<()> {
 }
 
 /// The options by the names of their flags, as they can be typed.
-pub(super) fn shown(options: &v1::ShareGroupOptions) -> BTreeMap<&'static str, String> {
-    let time = |ms: Option<u32>| ottla_input::length(ms.unwrap_or(0).into());
-    let yes = |is: Option<bool>| is.unwrap_or(false).to_string();
-    let dead_letters = match options.dead_letter_topic.as_deref() {
-        None => "*-dead".to_owned(),
-        Some("") => "none".to_owned(),
-        Some(topic) => topic.to_owned(),
-    };
-    let begin = if options.begins_at_end == Some(true) { "end" } else { "start" };
-    let overflow =
-        if options.overflow() == v1::Overflow::DeadLetter { "dead-letter" } else { "reject" };
-    BTreeMap::from([
-        ("ttl", ottla_input::length(options.ttl_ms())),
-        ("max-length", options.max_length().to_string()),
-        ("overflow", overflow.to_owned()),
-        ("idle-timeout", ottla_input::length(options.idle_timeout_ms())),
-        ("priority-step", time(options.priority_step_ms)),
-        ("lease", time(options.lease_ms)),
-        ("max-deliveries", options.max_deliveries.unwrap_or(0).to_string()),
-        ("first-pause", time(options.first_pause_ms)),
-        ("longest-pause", time(options.longest_pause_ms)),
-        ("ordered", yes(options.ordered)),
-        ("priorities", yes(options.priorities)),
-        ("repeat-window", time(options.repeat_window_ms)),
-        ("dead-letters", dead_letters),
-        ("begin", begin.to_owned()),
-        ("begin-within", ottla_input::length(options.begin_within_ms())),
-        ("keep", ottla_input::length(options.keep_ms.unwrap_or(0))),
-    ])
+pub(super) fn shown(options: &v1::ShareGroupOptions) -> BTreeMap<String, String> {
+    let set = ottla_apply::queue_options(options)
+        .into_iter()
+        .map(|(key, it)| (key.replace('_', "-"), it));
+    // A node omits this option while each topic has its own dead-letter topic.
+    [("dead-letters".to_owned(), "*-dead".to_owned())].into_iter().chain(set).collect()
 }

@@ -21,7 +21,9 @@ macro_rules! options {
             Ok(all)
         }
 
-        pub(super) fn shown(options: &ShareGroupOptions) -> Options {
+        /// Returns the options that are set, as text.
+#[must_use]
+pub fn shown(options: &ShareGroupOptions) -> Options {
             let ShareGroupOptions { $($field),* } = options.clone();
             let all = [$(($key, $field.map($show))),*];
             all.into_iter().filter_map(|(key, it)| Some((key.to_owned(), it?))).collect()
