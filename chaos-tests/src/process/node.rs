@@ -42,7 +42,11 @@ impl Node {
         let (dir, binary) = (dir.to_owned(), binary.to_owned());
         let node = Self { id, dir, place, binary, child: None, paused: false };
         let (data, Addresses { grpc, http, kafka }) = (node.data_dir(), node.place.at);
-        let options = options.replace(ITS_OWN, &kafka.to_string());
+        let mut options = options.replace(ITS_OWN, &kafka.to_string());
+        // Otherwise the host's free space would decide whether a deleted topic can be restored.
+        if node.place.disk.is_none() && !options.contains("disk_alert_free_bytes") {
+            options.insert_str(0, "disk_alert_free_bytes = 0\n");
+        }
         let mut config = format!(
             "node_id = {id}\ncluster_id = \"process-test\"\ndata_dir = {data:?}\n\
              rack = \"rack-{id}\"\nlisten = \"{grpc}\"\nhttp_listen = \"{http}\"\n{options}\n[voters]\n"

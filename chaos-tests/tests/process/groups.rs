@@ -17,6 +17,8 @@ struct Member {
     epoch: u32,
     owned: Vec<v1::TopicPartitions>,
     reads: BTreeSet<u32>,
+    /// Other members get a session that outlasts the test, even on a busy machine.
+    can_expire: bool,
 }
 
 impl Member {
@@ -33,6 +35,7 @@ impl Member {
             member_epoch: self.epoch,
             subscription: (self.epoch == 0).then_some(joins),
             owned: Some(v1::OwnedPartitions { topics: self.owned.clone() }),
+            session_timeout_ms: if self.can_expire { 0 } else { 1_800_000 },
             ..Default::default()
         }
     }
@@ -190,10 +193,7 @@ async fn members_share_partitions_whoever_dies() -> anyhow::Result<()> {
     let refused = commit(&cluster, &all, Some(reader), PARTITIONS, 5).await;
     assert_eq!(refused.expect_err("no such partition").reason, R::UnknownPartition);
     assert!(!ottla(&cluster, &["group", "delete", "billing"], b"")?.status.success());
-    // On a busy machine, these steps together outlast a session.
-    settle(&cluster, &all, &mut members).await?;
     wrong_calls_change_nothing(&cluster).await?;
-    settle(&cluster, &all, &mut members).await?;
     let written = ottla(&cluster, &["produce", "__consumer_offsets"], b"mine\n")?;
     assert!(!written.status.success(), "only nodes write to internal topics");
 
@@ -212,8 +212,10 @@ async fn members_share_partitions_whoever_dies() -> anyhow::Result<()> {
     let row = rows.iter().find(|row| row["partition"] == partition).context("the row")?;
     assert_eq!((&row["committed"], &row["member"]), (&0.into(), &"a".into()), "{described}");
 
-    // From now on `c` is silent, until its session expires.
+    // Only a join shortens a session. After it, `c` is silent until the session expires.
     members.remove("c");
+    let silent = Member { can_expire: true, ..Member::new("c") };
+    heartbeat(&cluster, &left, silent.request()).await?;
     settle(&cluster, &left, &mut members).await?;
 
     for id in ["a", "b"] {
