@@ -5,6 +5,29 @@ use crate::apply::{PUSH_ALLOW, apply, export, plan};
 use ottla_access::{Operation, ResourceKind};
 use ottla_apply::Mode;
 use ottla_chaos::process::wait_until;
+use ottla_client::Admin;
+
+/// Checks `apply` for a user that has a certificate or a token instead of a password.
+pub(super) async fn administers_by_file(
+    guarded: &Guarded,
+    admin: &Admin,
+    user: &str,
+) -> anyhow::Result<()> {
+    let dir = guarded.cluster.dir();
+    let grant = format!(
+        "users.'{user}'.allow = {{ operations = 'all', cluster = true, topic = '*', group = '*' }}\n"
+    );
+    apply(&guarded.admin, dir, &grant).await?;
+    assert!(
+        !apply(admin, dir, &(grant + "topics.t.partitions = 2\nqueues.t.lease = '2m'"))
+            .await?
+            .is_empty()
+    );
+    assert_eq!(apply(admin, dir, &export(admin).await?).await?, [""; 0]);
+    let error = apply(admin, dir, &format!("users.'{user}'.absent = true")).await.unwrap_err();
+    assert!(error.to_string().contains("you would lose Alter"), "{error}");
+    Ok(())
+}
 
 #[tokio::test]
 async fn teams_apply_their_own_files_and_nobody_locks_themselves_out() -> anyhow::Result<()> {

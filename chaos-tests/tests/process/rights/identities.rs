@@ -4,7 +4,7 @@ use super::{Guarded, local, network};
 use ottla_chaos::kafka::Connection;
 use ottla_chaos::process::{Cluster, wait_until};
 use ottla_client::v1::ErrorReason as R;
-use ottla_client::{Client, ClientOptions, HostPort, OwnFiles, TlsFiles};
+use ottla_client::{Admin, Client, ClientOptions, HostPort, OwnFiles, TlsFiles};
 use ottla_kafka::messages::ApiVersionsRequest;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{
@@ -60,12 +60,18 @@ impl Guarded {
         Ok(TlsFiles { ca: self.ca.clone(), own: Some(OwnFiles { certificate, key }) })
     }
 
+    async fn admin_of(&self, ca: &Ca, params: &CertificateParams) -> anyhow::Result<Admin> {
+        let bootstrap = HostPort::parse_list(&self.cluster.bootstrap().join(","))?;
+        Ok(Client::connect_tls(self.issue(ca, params)?, &bootstrap, ClientOptions::default())
+            .await?
+            .admin())
+    }
+
     /// The user that a certificate identifies, or `None` for a node.
     async fn user_of(&self, ca: &Ca, params: &CertificateParams) -> anyhow::Result<Option<String>> {
-        let bootstrap = HostPort::parse_list(&self.cluster.bootstrap().join(","))?;
-        let client =
-            Client::connect_tls(self.issue(ca, params)?, &bootstrap, ClientOptions::default());
-        let Err(error) = client.await?.admin().list_users().await else { return Ok(None) };
+        let Err(error) = self.admin_of(ca, params).await?.list_users().await else {
+            return Ok(None);
+        };
         anyhow::ensure!(error.is(R::AccessDenied), error);
         Ok(Some(error.to_string().split('`').nth(1).unwrap_or("ANONYMOUS").to_owned()))
     }
@@ -101,6 +107,9 @@ async fn certificates_identify_their_owners_until_they_are_revoked() -> anyhow::
     ] {
         assert_eq!(guarded.user_of(ca, params).await?.as_deref(), expected, "{params:?}");
     }
+    let admin = guarded.admin_of(&clients, &spiffe).await?;
+    Box::pin(super::apply::administers_by_file(&guarded, &admin, "spiffe://example.org/shop"))
+        .await?;
 
     let address = local(&guarded.cluster.nodes()[0].kafka_address())?;
     let mut connections = Vec::new();

@@ -215,3 +215,10 @@ async fn clients_continue_with_a_new_token() -> anyhow::Result<()> {
     }
     Ok(held.accept().await?)
 }
+
+#[tokio::test]
+async fn files_are_applied_with_tokens_that_expire() -> anyhow::Result<()> {
+    let (guarded, _keys) = Guarded::with_tokens().await?;
+    let admin = guarded.client_of("alice", Login::token(token)).await?.admin();
+    Box::pin(super::apply::administers_by_file(&guarded, &admin, "alice")).await
+}
