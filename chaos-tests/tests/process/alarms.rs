@@ -233,19 +233,13 @@ async fn idle(cluster: &Cluster, count: usize) -> anyhow::Result<Vec<Raw>> {
     join_all(connect).await.into_iter().collect()
 }
 
-/// Followers are paused, and unanswered writes fill the memory that they may use. Further
-/// writes wait until the followers resume.
+/// A follower is paused, and unanswered writes fill the memory that they may use. Further
+/// writes wait until it resumes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn writes_wait_for_memory() -> anyhow::Result<()> {
     const WRITE: usize = 900 * 1024;
     let options = "max_in_flight_produce_bytes = 8388608\n";
-    let mut cluster = Cluster::start_patient_with(3, options).await?;
-    cluster.create_topic("t", 1, &[]).await?;
-    let leader = cluster.leader("t", 0).await?;
-    let followers: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
-    for follower in &followers {
-        cluster.node(*follower).pause()?;
-    }
+    let (mut cluster, leader, follower) = crate::plain::start_with_paused_follower(options).await?;
     let writes: Vec<_> = (0..12)
         .map(|_| {
             let client = cluster.log_client(leader);
@@ -266,9 +260,7 @@ async fn writes_wait_for_memory() -> anyhow::Result<()> {
         Ok(())
     })
     .await?;
-    for follower in followers {
-        cluster.node(follower).resume()?;
-    }
+    cluster.node(follower).resume()?;
     for write in writes {
         write.await??;
     }

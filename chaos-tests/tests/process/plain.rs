@@ -94,3 +94,19 @@ pub(crate) async fn offset_of(
     };
     Ok(cluster.log_client(node)?.list_offsets(request).await?.into_inner().offset)
 }
+
+/// Starts a cluster whose topic `t` cannot commit. Returns its leader and the paused follower.
+///
+/// The controller keeps its majority, because a leader without one rejects writes after some seconds.
+pub(crate) async fn start_with_paused_follower(
+    options: &str,
+) -> anyhow::Result<(Cluster, u64, u64)> {
+    let mut cluster =
+        Cluster::start_patient_with(3, &format!("replica_lag_max_ms = 3600000\n{options}")).await?;
+    cluster.create_topic("t", 1, &[("min.insync.replicas", "3")]).await?;
+    let (leader, info) = (cluster.leader("t", 0).await?, cluster.operate(&["info"])?);
+    let follower =
+        (1..=3).find(|id| *id != leader && info["controller"] != *id).expect("a third node");
+    cluster.node(follower).pause()?;
+    Ok((cluster, leader, follower))
+}

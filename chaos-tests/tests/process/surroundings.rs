@@ -67,19 +67,13 @@ fn small(correlation_id: u64) -> v1::ProduceStreamRequest {
     v1::ProduceStreamRequest { correlation_id, request: Some(request) }
 }
 
-/// Followers are paused, and a client goes on writing without waiting. Writes beyond the limit
+/// A follower is paused, and a client goes on writing without waiting. Writes beyond the limit
 /// are refused, and the connection stays.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_does_not_wait_is_refused_and_not_cut_off() -> anyhow::Result<()> {
     const SENT: u64 = 50_000;
     const MOST: u64 = 4_096;
-    let mut cluster = Cluster::start_patient(3).await?;
-    cluster.create_topic("t", 1, &[]).await?;
-    let leader = cluster.leader("t", 0).await?;
-    let followers: Vec<u64> = (1..=3).filter(|id| *id != leader).collect();
-    for follower in &followers {
-        cluster.node(*follower).pause()?;
-    }
+    let (mut cluster, leader, follower) = crate::plain::start_with_paused_follower("").await?;
     let mut client = cluster.log_client(leader)?;
     let requests = stream::iter((0..SENT).map(small));
     let mut answers = client.produce_stream(requests).await?.into_inner();
@@ -91,9 +85,7 @@ async fn who_does_not_wait_is_refused_and_not_cut_off() -> anyhow::Result<()> {
             other => panic!("expected a refusal: {other:?}"),
         }
     }
-    for follower in followers {
-        cluster.node(follower).resume()?;
-    }
+    cluster.node(follower).resume()?;
     for _ in 0..MOST {
         let answer = answers.message().await?.and_then(|answer| answer.outcome);
         assert!(matches!(answer, Some(Outcome::Response(_))), "{answer:?}");
