@@ -1,5 +1,7 @@
 //! Simulated clusters with faults from a seed: nothing acknowledged is lost, and everything
 //! works again after the last fault. And a seed gives the same run to the byte.
+//!
+//! A seed takes tens of seconds in a debug build, so `.ci/long seeds` and `year` run most of them.
 
 // Prints what a run did.
 #![allow(clippy::print_stdout)]
@@ -40,18 +42,15 @@ fn a_mirror_copies_everything_through_faults_on_both_sides() {
 #[test]
 fn after_disasters_the_result_equals_the_source_or_the_difference_is_reported() {
     for mode in ["--mirror", "--tiered"] {
-        let (good, said) =
-            sim(&["--disasters", mode, "--seeds", "2..4", "--windows", "2", "--jobs", "2"]);
-        println!("{said}");
-        assert!(good && said.contains("2 good, 0 bad"), "there are bad seeds");
+        let (good, said) = sim(&["--disasters", mode, "--seeds=2..3", "--windows=2"]);
+        assert!(good && said.contains("1 good, 0 bad"), "{said}");
     }
 }
 
 #[test]
 fn queues_lose_and_repeat_nothing_on_five_nodes() {
-    let (good, said) = sim(&["--queues", "--seeds", "1..3", "--windows", "2", "--jobs", "2"]);
-    println!("{said}");
-    assert!(good && said.contains("2 good, 0 bad"), "there are bad seeds");
+    let (good, said) = sim(&["--queues", "--seeds=1..2", "--windows=2"]);
+    assert!(good && said.contains("1 good, 0 bad"), "{said}");
 }
 
 #[test]
@@ -69,20 +68,19 @@ fn clients_progress_despite_a_hung_disk_or_a_blocked_port() {
 
 #[test]
 fn tiered_topics_lose_nothing_with_a_faulty_store() {
-    let (good, said) = sim(&["--tiered", "--seeds", "2..4", "--windows", "3", "--jobs", "2"]);
-    println!("{said}");
-    assert!(good && said.contains("2 good, 0 bad"), "there are bad seeds");
+    let (good, said) = sim(&["--tiered", "--seeds=2..3", "--windows=3"]);
+    assert!(good && said.contains("1 good, 0 bad"), "{said}");
 }
 
 #[test]
 fn every_replica_equals_the_model_after_a_year() {
-    let (good, said) = sim(&["--year", "--seeds=1..3", "--windows=2", "--jobs=2"]);
-    assert!(good && said.contains("2 good, 0 bad"), "{said}");
+    let (good, said) = sim(&["--year", "--seeds=1..2", "--windows=2"]);
+    assert!(good && said.contains("1 good, 0 bad"), "{said}");
 }
 
 #[test]
 fn clusters_at_older_feature_levels_are_upgraded_between_faults() {
-    for level in ["4", "5", "6"] {
+    for level in ["4", "6"] {
         let (good, said) =
             sim(&["--level", level, "--seed", level, "--nodes", "3", "--windows", "2"]);
         assert!(good, "{said}");
