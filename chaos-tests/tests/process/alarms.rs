@@ -252,7 +252,8 @@ async fn writes_wait_for_memory() -> anyhow::Result<()> {
         .collect();
     let used = async |cluster: &Cluster| {
         let held = sum(cluster, "ottla_produce_memory_bytes").await?;
-        anyhow::Ok(held / sum(cluster, "ottla_produce_memory_limit_bytes").await?)
+        let running = cluster.nodes().iter().filter(|it| it.is_running()).count() as f64;
+        anyhow::Ok(held / (sum(cluster, "ottla_produce_memory_limit_bytes").await? / running))
     };
     wait_until("writes hold all that they may", async || {
         let used = used(&cluster).await?;
