@@ -27,6 +27,9 @@ DRIVERS = {
 }
 PARTITIONS = 4
 
+# A copier commits each record on its own, so on a busy machine it is slower than the producer.
+MAX_BACKLOG = 300
+
 
 class Workload:
     """A producer, and two each of consumers, copiers and workers."""
@@ -39,6 +42,7 @@ class Workload:
         self.consumers, self.workers, self.sent_at, self.results = [], [], [], []
         self.producer = self.spawn("produce", "in")
         self.teams = [self.start_team(number) for number in range(2)]
+        self.send_limit = MAX_BACKLOG
         self.loop = Loop(self.send, interval=0.05)
         stack.callback(self.loop.stop)
 
@@ -61,8 +65,9 @@ class Workload:
 
     def send(self):
         number = len(self.sent_at)
-        self.sent_at.append(time.monotonic_ns())
-        self.producer.send([f"{number % PARTITIONS} {number}"])
+        if number < self.send_limit:
+            self.sent_at.append(time.monotonic_ns())
+            self.producer.send([f"{number % PARTITIONS} {number}"])
         self.collect()
 
     def collect(self):
@@ -81,6 +86,7 @@ class Workload:
     def wait_for_progress(self, ahead=5 * PARTITIONS):
         """Waits until all records so far, and some more, were read, worked on and copied."""
         expected = set(map(str, range(len(self.sent_at) + ahead)))
+        self.send_limit = len(expected) + MAX_BACKLOG
 
         def missing(processes):
             for process in self.teams[0] + self.teams[1]:
