@@ -66,8 +66,13 @@ def kafka_python():
         return
     options = {"group_id": group[0], "auto_offset_reset": "earliest", "session_timeout_ms": 6000}
     consumer = kafka.KafkaConsumer(topic, **where, heartbeat_interval_ms=1000, **options)
-    for message in consumer:
-        print(message.value.decode(), flush=True)
+    while True:
+        try:
+            print(next(consumer).value.decode(), flush=True)
+        except kafka.errors.KafkaConnectionError as error:
+            # While it looks for the coordinator, the library does not retry a metadata request
+            # that it sent to a dead node.
+            print(error, file=sys.stderr)
 
 
 {"confluent-kafka": confluent_kafka, "kafka-python": kafka_python}[library]()

@@ -39,7 +39,11 @@ def consume() -> None:
     start = {"auto_offset_reset": ARGUMENT} if ARGUMENT == "earliest" else {}
     consumer = kafka.KafkaConsumer(TOPIC, **CONFIG, **start, group_id=TOPIC)
     while input_is_open():
-        for records in consumer.poll(1000).values():
+        try:
+            polled = consumer.poll(1000)
+        except kafka.errors.KafkaConnectionError:
+            continue  # Version 3 raises this if it asks a dead node for metadata.
+        for records in polled.values():
             for record in records:
                 print(record.value.decode())
     consumer.close()
