@@ -2,7 +2,7 @@
 //! `ottla bench produce`.
 
 // The same clock as Ottla's own load has: a coarser one would be what is measured.
-#[path = "../../../crates/cli/src/bin/ottla-bench/load/pace.rs"]
+#[path = "../../../cli/src/bin/ottla-bench/load/pace.rs"]
 mod pace;
 
 pub mod jobs;

@@ -12,7 +12,7 @@ from jsonschema import Draft202012Validator
 from system.harness.tools import ROOT
 from system.harness.wait import TIMEOUT
 
-OPENAPI = json.loads((ROOT / "crates/http-api/src/rest/openapi.json").read_text())
+OPENAPI = json.loads((ROOT / "node/http-api/src/rest/openapi.json").read_text())
 
 
 class Response(NamedTuple):

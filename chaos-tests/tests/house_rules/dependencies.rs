@@ -1,7 +1,7 @@
 //! Crates depend only on what the tables allow, and share the workspace's lints and licence.
 
 use crate::assert_none;
-use crate::rules::{DEPENDENCIES, DEV_DEPENDENCIES, FORBIDDEN_DEPENDENCIES, Table};
+use crate::rules::{DEPENDENCIES, DEV_DEPENDENCIES, FOLDERS, FORBIDDEN_DEPENDENCIES, Table};
 use crate::workspace::{Crate, Dependency, cargo, crates, read, root};
 use std::collections::BTreeSet;
 
@@ -35,6 +35,25 @@ fn violations(krate: &Crate) -> Vec<String> {
 #[test]
 fn crates_have_only_allowed_dependencies() {
     assert_none(crates().iter().flat_map(violations));
+}
+
+fn upward_dependencies(krate: &Crate) -> Vec<String> {
+    let rank = |Crate { folder, .. }: &Crate| {
+        let rank = FOLDERS.iter().position(|top| folder.split('/').next() == Some(top));
+        rank.unwrap_or_else(|| panic!("add the top-level folder of {folder} to FOLDERS"))
+    };
+    let is_used = |other: &&Crate| krate.dependencies.iter().any(|it| it.name == other.name);
+    let above = crates().iter().filter(is_used).filter(|other| rank(other) > rank(krate));
+    above.map(|other| format!("{} must not depend on {}", krate.folder, other.folder)).collect()
+}
+
+#[test]
+fn dependencies_between_folders_run_one_way() {
+    assert_none(crates().iter().flat_map(upward_dependencies));
+
+    let dependencies = vec![Dependency { name: "ottla-broker".into(), kind: Some("dev".into()) }];
+    let library = Crate { folder: "crates/input".into(), dependencies, ..Crate::default() };
+    assert_eq!(upward_dependencies(&library), ["crates/input must not depend on node/broker"]);
 }
 
 #[test]
@@ -85,7 +104,8 @@ fn cargo_run_and_cargo_test_enable_the_same_features() {
     };
     let (run, test) = (packages("--edges=no-dev"), packages("--workspace"));
     assert!(run.len() > 100, "{run:?}");
-    assert_none(run.difference(&test).map(|it| {
-        format!("tests enable more features of {it}: add them to crates/cli/Cargo.toml")
-    }));
+    assert_none(
+        run.difference(&test)
+            .map(|it| format!("tests enable more features of {it}: add them to cli/Cargo.toml")),
+    );
 }

@@ -6,13 +6,13 @@ pub(crate) type Table = &'static [(&'static str, &'static [&'static str])];
 /// Folders or files whose code is a function of state and event.
 pub(crate) const PURE: &[&str] = &[
     "crates/access/src",
-    "crates/apply/src/core",
-    "crates/coordinator/src/group/classic",
+    "cli/apply/src/core",
+    "node/coordinator/src/group/classic",
     "crates/filter/src",
     "crates/kafka/src",
-    "crates/mirror/src/core",
+    "node/mirror/src/core",
     "crates/schemas/src/registry",
-    "crates/tier/src/core",
+    "node/tier/src/core",
     "metadata/src/records",
     "metadata/src/image",
     "metadata/src/planner",
@@ -27,12 +27,12 @@ pub(crate) const PURE: &[&str] = &[
     "crates/commitlog/src/producers",
     "client/src/consumer/group/membership",
     "client/src/producer/pipeline",
-    "crates/coordinator/src/group/consumer",
-    "crates/coordinator/src/group/mixed",
-    "crates/coordinator/src/share/core",
-    "crates/coordinator/src/transaction/core",
-    "crates/broker/src/quotas/ledger.rs",
-    "crates/broker/src/admin/forecast.rs",
+    "node/coordinator/src/group/consumer",
+    "node/coordinator/src/group/mixed",
+    "node/coordinator/src/share/core",
+    "node/coordinator/src/transaction/core",
+    "node/broker/src/quotas/ledger.rs",
+    "node/broker/src/admin/forecast.rs",
 ];
 
 /// Names that give access to a clock, randomness, files, threads or the network. An entry matches
@@ -73,6 +73,10 @@ pub(crate) const IMPURE: &[&str] = &[
     "crate::vfs",
 ];
 
+/// The top-level folders. Crates and their tests depend only on their own folder and earlier ones.
+pub(crate) const FOLDERS: &[&str] =
+    &["proto", "crates", "metadata", "replication", "node", "client", "cli", "chaos-tests"];
+
 /// Every workspace crate, and the workspace crates that it may depend on, without `ottla-`.
 pub(crate) const DEPENDENCIES: Table = &[
     ("crates/access", &[]),
@@ -91,11 +95,11 @@ pub(crate) const DEPENDENCIES: Table = &[
     ("replication", &["commitlog", "grpc", "host", "metadata", "proto", "trace"]),
     // It uses `kafka` for the subscriptions and assignments of classic members in mixed groups.
     (
-        "crates/coordinator",
+        "node/coordinator",
         &["access", "commitlog", "filter", "host", "kafka", "metadata", "proto", "replication"],
     ),
     (
-        "crates/mirror",
+        "node/mirror",
         &[
             "access",
             "commitlog",
@@ -110,11 +114,11 @@ pub(crate) const DEPENDENCIES: Table = &[
     ),
     // It uses `mirror` to append a restored, compacted log at its old offsets.
     (
-        "crates/tier",
+        "node/tier",
         &["commitlog", "host", "input", "metadata", "mirror", "proto", "replication", "tls"],
     ),
     (
-        "crates/broker",
+        "node/broker",
         &[
             "access",
             "commitlog",
@@ -133,10 +137,10 @@ pub(crate) const DEPENDENCIES: Table = &[
     ),
     // Adapters reach the cluster only through the broker. They use `access`, `commitlog` and `kafka`
     // for data types and formats.
-    ("crates/grpc-api", &["broker", "grpc", "host", "kafka", "proto"]),
-    ("crates/kafka-api", &["access", "broker", "commitlog", "host", "kafka", "proto"]),
-    ("crates/http-api", &["broker", "host", "proto", "schemas", "tls"]),
-    ("crates/console", &["access", "broker", "grpc-api", "proto", "schemas"]),
+    ("node/grpc-api", &["broker", "grpc", "host", "kafka", "proto"]),
+    ("node/kafka-api", &["access", "broker", "commitlog", "host", "kafka", "proto"]),
+    ("node/http-api", &["broker", "host", "proto", "schemas", "tls"]),
+    ("node/console", &["access", "broker", "grpc-api", "proto", "schemas"]),
     (
         "node",
         &[
@@ -165,7 +169,7 @@ pub(crate) const DEPENDENCIES: Table = &[
     ),
     // It uses `coordinator` and `metadata` to parse and validate options as a node does.
     (
-        "crates/apply",
+        "cli/apply",
         &[
             "access",
             "client",
@@ -178,9 +182,9 @@ pub(crate) const DEPENDENCIES: Table = &[
             "schemas",
         ],
     ),
-    ("crates/backup", &["client", "commitlog", "host", "proto"]),
+    ("cli/backup", &["client", "commitlog", "host", "proto"]),
     (
-        "crates/cli",
+        "cli",
         &[
             "access", "apply", "backup", "client", "filter", "host", "http-api", "input", "node",
             "profiles", "proto", "schemas", "tls",
@@ -213,22 +217,22 @@ pub(crate) const DEV_DEPENDENCIES: Table =
 /// suffix.
 pub(crate) const FORBIDDEN_DEPENDENCIES: Table = &[
     ("crates/access", &["tokio*", "tonic*"]),
-    ("crates/broker", &["axum", "http*", "tonic*", "tower*"]),
+    ("node/broker", &["axum", "http*", "tonic*", "tower*"]),
     ("crates/commitlog", &["tonic*"]),
-    ("crates/kafka-api", &["tonic*"]),
+    ("node/kafka-api", &["tonic*"]),
     ("crates/kafka", &["tokio*", "tonic*"]),
 ];
 
 /// Uses between sibling modules that the cycle check ignores: crate, user, used. Give the reason.
 pub(crate) const CYCLE_EXCEPTIONS: &[(&str, &str, &str)] = &[
     // `Broker` holds the state of each area, and the operations of every area run on `Broker`.
-    ("crates/broker", "broker", "admin"),
-    ("crates/broker", "broker", "group"),
-    ("crates/broker", "broker", "log"),
-    ("crates/broker", "broker", "schemas"),
-    ("crates/broker", "broker", "mirror"),
-    ("crates/broker", "broker", "share"),
-    ("crates/broker", "broker", "transaction"),
+    ("node/broker", "broker", "admin"),
+    ("node/broker", "broker", "group"),
+    ("node/broker", "broker", "log"),
+    ("node/broker", "broker", "schemas"),
+    ("node/broker", "broker", "mirror"),
+    ("node/broker", "broker", "share"),
+    ("node/broker", "broker", "transaction"),
 ];
 
 /// The top-level modules of a crate. Each may use only those before it.

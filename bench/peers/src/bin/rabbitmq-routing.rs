@@ -3,7 +3,7 @@
 //! Prints one line when the measurement starts and the report when it ends, so that the caller can
 //! sample the servers' CPU time.
 
-#[path = "../../../../crates/cli/src/bin/ottla-bench/routing/workload.rs"]
+#[path = "../../../../cli/src/bin/ottla-bench/routing/workload.rs"]
 mod workload;
 
 use anyhow::ensure;
