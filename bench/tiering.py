@@ -5,7 +5,7 @@
   read      a cold read compared with a parallel download, and its effect on live writes
   drain     the time to drain a node, with a history of two sizes
   objects   memory and metadata size at two numbers of objects, in a local directory
-  costs     the unit costs of docs/sizing.md: CPU time and bytes of writes and reads
+  costs     the unit costs of docs/operate/sizing.md: CPU time and bytes of writes and reads
 
 Uses the binary that OTTLA names, or builds a release binary. Needs openssl, curl, and micromamba
 or minio.

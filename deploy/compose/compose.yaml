@@ -1,5 +1,5 @@
 # Three nodes, Prometheus and Grafana on one machine. For evaluation and tests only: the nodes share one disk.
-# See docs/installation.md#compose.
+# See docs/start/installation.md#compose.
 x-image: &image
   image: ${OTTLA_IMAGE:-ottla}
   build:

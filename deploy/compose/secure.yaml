@@ -1,6 +1,6 @@
 # Adds TLS and access control to compose.yaml:
 #   docker compose -f deploy/compose/compose.yaml -f deploy/compose/secure.yaml up --build -d
-# To log in, see docs/installation.md#compose.
+# To log in, see docs/start/installation.md#compose.
 x-secure: &secure
   OTTLA_TLS: require
   OTTLA_TLS_CA: /etc/ottla/certs/ca.pem

@@ -110,7 +110,7 @@ impl Node {
             memory_limit = config.memory_limit_bytes,
             "node starts"
         );
-        config.open_ports().iter().for_each(|open| warn!("{open}: see docs/security.md"));
+        config.open_ports().iter().for_each(|open| warn!("{open}: see docs/operate/security.md"));
         config.warnings().iter().for_each(|warning| warn!("{warning}"));
         storage::check_file_systems(&config);
         let shared = Shared::new(disk);

@@ -131,7 +131,7 @@ pub(crate) fn check_file_systems(config: &NodeConfig) {
     const RECOMMENDED: [i128; 2] = [0xef53, 0x5846_5342];
     for dir in config.data_dirs().iter().chain(&config.journal_dir).filter(|_| !config.dev) {
         if rustix::fs::statfs(dir).is_ok_and(|it| !RECOMMENDED.contains(&it.f_type.into())) {
-            tracing::warn!(dir = %dir.display(), "the file system is neither ext4 nor XFS: see docs/sizing.md#file-systems");
+            tracing::warn!(dir = %dir.display(), "the file system is neither ext4 nor XFS: see docs/operate/sizing.md#file-systems");
         }
     }
 }

@@ -50,7 +50,7 @@
 //! - A replica that panics is offline until the node restarts; the others go on.
 //! - An unclean election loses what the new leader lacks, and is off by default.
 //!
-//! Why no acknowledged record is lost, rule by rule: `docs/replication-protocol.md`.
+//! Why no acknowledged record is lost, rule by rule: `docs/internals/replication-protocol.md`.
 //!
 //! # The code
 //!

@@ -27,7 +27,7 @@ from .site import (
 
 pytestmark = [pytest.mark.autopilot, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 
-# Seconds, from docs/promises.md.
+# Seconds, from docs/reference/promises.md.
 FAILOVER = 15
 
 

@@ -1,4 +1,4 @@
-"""Generates docs/metrics.md from what a Prometheus has scraped."""
+"""Generates docs/reference/metrics.md from what a Prometheus has scraped."""
 
 from .prometheus import Prometheus
 
@@ -10,7 +10,7 @@ INTRODUCTION = """\
 Each node serves these at `/metrics` on its HTTP port. Scrape every node, because a partition, group or queue is reported
 only by its leader or coordinator. For example, `sum by (topic) (rate(ottla_partition_end_offset[5m]))` gives records per
 second. `/public_metrics` omits the metrics of topics, groups, queues and mirrors. `ottla_remote_*` exist only with tiered
-storage. The [runbooks](runbooks.md) describe the alerts.
+storage. The [runbooks](../runbooks.md) describe the alerts.
 
 | metric | type | labels | meaning |
 |---|---|---|---|

@@ -135,7 +135,7 @@ def test_panel_shows_data(prometheus, kind, expression, legend):
 
 def test_metric_reference_is_current(prometheus):
     wait_until("a sample of each metric", lambda: metric_reference.render(prometheus)[1], [])
-    page, file = metric_reference.render(prometheus)[0], DEPLOY.parent / "docs/metrics.md"
+    page, file = metric_reference.render(prometheus)[0], DEPLOY.parent / "docs/reference/metrics.md"
     if "OTTLA_GENERATE" in os.environ:
         file.write_text(page)
     assert file.read_text() == page, "run the command at the top of the page"

@@ -1,4 +1,4 @@
-"""Runs the commands of docs/production.md as printed, and verifies the resulting cluster.
+"""Runs the commands of docs/operate/production.md as printed, and verifies the resulting cluster.
 
 The three nodes and the admin host run real systemd, SSH, APT and Prometheus (see machines.py).
 They share a kernel, so a machine's loss does not discard unsynced writes.
@@ -24,7 +24,7 @@ pytestmark = pytest.mark.deploy
 # The commands under each heading.
 STEPS = {
     section.partition("\n")[0]: "".join(re.findall(r"```sh\n(.*?)```", section, re.DOTALL))
-    for section in (ROOT / "docs/production.md").read_text().split("\n## ")
+    for section in (ROOT / "docs/operate/production.md").read_text().split("\n## ")
 }
 
 KCAT = "kcat -F shop.properties"

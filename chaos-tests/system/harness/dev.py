@@ -94,7 +94,7 @@ class DevCluster(AbstractContextManager["DevCluster"]):
             pass
 
     def rolling_restart(self) -> None:
-        """The procedure of docs/operations.md."""
+        """The procedure of docs/operate/operations.md."""
         for node in self.nodes:
             self.cli.restart_check(node)
             self.restart(node, signal.SIGTERM)

@@ -1,4 +1,4 @@
-"""The first commands of docs/keys.md have the effect that it describes."""
+"""The first commands of docs/develop/keys.md have the effect that it describes."""
 
 import os
 import re
@@ -14,7 +14,7 @@ ADDRESS = "localhost:7601"
 
 
 def test_the_second_withdrawal_conflicts(dev, client, tmp_path):
-    script = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/keys.md").read_text(), re.DOTALL)[0]
+    script = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/develop/keys.md").read_text(), re.DOTALL)[0]
     assert ADDRESS in script
     (tmp_path / "ottla").symlink_to(binary())
     env = dev.cli.env | {"PATH": f"{tmp_path}:{os.environ['PATH']}", "HOME": str(tmp_path)}

@@ -1,4 +1,4 @@
-"""The release `ottla` in the namespace `ottla`, operated as docs/kubernetes.md describes."""
+"""The release `ottla` in the namespace `ottla`, operated as docs/operate/kubernetes.md describes."""
 
 import functools
 import json
@@ -23,7 +23,7 @@ COMMAND_TIMEOUT = 400
 
 
 def blocks(heading: str, language: str = "sh") -> list[str]:
-    manual = (ROOT / "docs/kubernetes.md").read_text()
+    manual = (ROOT / "docs/operate/kubernetes.md").read_text()
     [section] = [it for it in re.split(r"\n##+ ", manual) if it.startswith(f"{heading}\n")]
     return re.findall(rf"```{language}\n(.*?)```", section, re.DOTALL)
 

@@ -1,4 +1,4 @@
-"""The code blocks of docs/data-lake.md, with the test's addresses and paths."""
+"""The code blocks of docs/develop/data-lake.md, with the test's addresses and paths."""
 
 import ast
 import os
@@ -40,7 +40,7 @@ class Recipe:
         self.log = directory / "connect.log"
         self.address = f"127.0.0.1:{reserve_ports(1)[0]}"
         self.reader = cached("-".join(READER), install_reader)
-        page = (ROOT / "docs/data-lake.md").read_text()
+        page = (ROOT / "docs/develop/data-lake.md").read_text()
         for example, actual in {
             "ottla-1:9092,ottla-2:9092,ottla-3:9092": cluster.kafka,
             "127.0.0.1:8083": self.address,

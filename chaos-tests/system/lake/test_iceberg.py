@@ -1,4 +1,4 @@
-"""The recipe of docs/data-lake.md copies each committed record once, while nodes are killed."""
+"""The recipe of docs/develop/data-lake.md copies each committed record once, while nodes are killed."""
 
 import itertools
 import re

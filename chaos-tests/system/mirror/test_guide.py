@@ -1,4 +1,4 @@
-"""The commands of docs/mirroring.md succeed in order, and have the effect that it describes."""
+"""The commands of docs/operate/mirroring.md succeed in order, and have the effect that it describes."""
 
 import re
 import shlex
@@ -15,7 +15,7 @@ from .clients import Client, admin_login
 
 pytestmark = pytest.mark.mirror
 
-GUIDE = ROOT / "docs" / "mirroring.md"
+GUIDE = ROOT / "docs/operate/mirroring.md"
 TOPIC = "orders"
 
 

@@ -1,4 +1,4 @@
-"""The code blocks of docs/outbox.md, with the test's addresses and paths."""
+"""The code blocks of docs/develop/outbox.md, with the test's addresses and paths."""
 
 import re
 from contextlib import ExitStack
@@ -23,7 +23,7 @@ class Recipe:
         self.stack, self.log = stack, directory / "connect.log"
         self.address = f"127.0.0.1:{reserve_ports(1)[0]}"
         self.database = Postgres(stack, directory / "postgres.log", "shop")
-        page = (ROOT / "docs/outbox.md").read_text()
+        page = (ROOT / "docs/develop/outbox.md").read_text()
         assert f"Debezium {DEBEZIUM} and Kafka Connect {VERSION}" in page
         for example, actual in {
             ": 5432": f": {self.database.port}",

@@ -1,4 +1,4 @@
-"""The recipe of docs/outbox.md publishes the events of committed transactions, in order."""
+"""The recipe of docs/develop/outbox.md publishes the events of committed transactions, in order."""
 
 import json
 import re
@@ -96,7 +96,7 @@ def test_without_topic_creation_the_connector_waits(cluster, recipe):
 def test_on_a_secured_cluster(tmp_path, stack):
     cluster = stack.enter_context(DevCluster(tmp_path / "cluster", "--secure"))
     recipe = Recipe(stack, cluster.kafka, tmp_path)
-    page = (ROOT / "docs/kafka-clients.md").read_text()
+    page = (ROOT / "docs/develop/kafka-clients.md").read_text()
     login = re.search(r"security\.protocol=.*?(?=```)", page, re.DOTALL)[0]
     login = login.replace("alice", "admin").replace("…", cluster.password)
     lines = login.replace("/etc/ottla/certs/ca.pem", str(cluster.ca)).splitlines(keepends=True)

@@ -8,11 +8,17 @@ fn quoted(page: &str) -> Vec<&str> {
     page.split('`').skip(1).step_by(2).collect()
 }
 
+fn markdown_files(path: PathBuf) -> Vec<PathBuf> {
+    if !path.is_dir() {
+        return Vec::from_iter(path.extension().is_some_and(|it| it == "md").then_some(path));
+    }
+    let entries = std::fs::read_dir(path).expect("a directory");
+    entries.flat_map(|entry| markdown_files(entry.expect("a directory entry").path())).collect()
+}
+
 /// Reads all documentation pages.
 pub(crate) fn pages() -> Vec<(PathBuf, String)> {
-    let docs = std::fs::read_dir(root().join("docs")).expect("docs");
-    let docs = docs.map(|entry| entry.expect("a directory entry").path());
-    let docs = docs.filter(|path| path.is_file());
+    let docs = markdown_files(root().join("docs")).into_iter();
     let top = [
         "README.md",
         "CHANGELOG.md",
@@ -48,7 +54,7 @@ fn pages_name_files_that_exist() {
 /// Each row ends with a type and its file.
 #[test]
 fn the_glossary_names_existing_types() {
-    let page = read("docs/architecture.md");
+    let page = read("docs/internals/architecture.md");
     let glossary = page.split("## Glossary").nth(1).expect("a glossary");
     let rows = glossary.lines().skip_while(|line| !line.starts_with("|---")).skip(1);
     let rows: Vec<_> = rows.take_while(|line| line.starts_with('|')).collect();

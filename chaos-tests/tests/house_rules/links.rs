@@ -2,6 +2,7 @@
 
 use crate::assert_none;
 use crate::docs::pages;
+use crate::workspace::read;
 
 /// The anchors that GitHub derives from a page's headings.
 fn anchors(page: &str) -> impl Iterator<Item = String> {
@@ -27,4 +28,13 @@ fn links_name_headings_that_exist() {
         }
     }
     assert_none(broken);
+}
+
+#[test]
+fn links_in_released_messages_still_work() {
+    for link in read(".ci/compat/links.txt").lines().filter(|line| !line.starts_with('#')) {
+        let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+        let page = read(file);
+        assert!(anchor.is_empty() || anchors(&page).any(|it| it == anchor), "{link} is broken");
+    }
 }

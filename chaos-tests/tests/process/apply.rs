@@ -104,7 +104,7 @@ async fn the_examples_of_the_guide_apply() -> anyhow::Result<()> {
         dir.path().join("order.proto"),
         "syntax = 'proto3'; import 'money.proto'; message Order { Money total = 1; }",
     )?;
-    let blocks = include_str!("../../../docs/apply.md")
+    let blocks = include_str!("../../../docs/operate/apply.md")
         .split("```")
         .filter_map(|it| it.strip_prefix("toml"));
     let text = String::from_iter(blocks) + "[topics.refunds]\nreplication_factor = 3";

@@ -148,7 +148,10 @@ fn every_condition_has_an_alert_and_a_runbook() {
                 && runbooks.contains(&format!("## {alert}\n")),
             "{alert}"
         );
-        assert!(include_str!("../../../docs/health.md").contains(&format!("`{name}`")), "{name}");
+        assert!(
+            include_str!("../../../docs/operate/health.md").contains(&format!("`{name}`")),
+            "{name}"
+        );
     }
 }
 

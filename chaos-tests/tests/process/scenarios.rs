@@ -143,7 +143,7 @@ fn all_files(dir: &Path, into: &mut Vec<PathBuf>) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// See docs/formats.md: if one of these files is missing or damaged, the node starts all the
+/// See docs/internals/formats.md: if one of these files is missing or damaged, the node starts all the
 /// same.
 fn can_be_made_again(file: &Path) -> bool {
     let derived = ["index", "timeindex", "snapshot"];

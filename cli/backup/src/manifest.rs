@@ -1,7 +1,7 @@
 //! `manifest.json`: what a backup holds. It is written last, so that a directory without one
 //! is no backup.
 //!
-//! Its format is in docs/formats.md.
+//! Its format is in docs/internals/formats.md.
 
 use crate::error::BackupError;
 use anyhow::Context as _;

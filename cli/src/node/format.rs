@@ -37,7 +37,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 
-/// A directory without either of these files is blank (docs/formats.md).
+/// A directory without either of these files is blank (docs/internals/formats.md).
 const META: [&str; 2] = ["meta.properties", "meta.backup"];
 
 /// Format this node's empty data directories.
@@ -112,7 +112,7 @@ async fn format(args: &Args) -> anyhow::Result<ExitCode> {
                 _ => format!(
                     "--join requires a response from a majority of the voters of cluster {}; to \
                      create a new cluster, format without it (with Helm, see foundCluster in \
-                     docs/kubernetes.md); if a majority of the disks is lost, see docs/recovery.md",
+                     docs/operate/kubernetes.md); if a majority of the disks is lost, see docs/recovery.md",
                     config.cluster_id
                 ),
             };

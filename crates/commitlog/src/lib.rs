@@ -3,7 +3,7 @@
 //! [`Log`] is a sequence of record batches in Kafka's layout ([`format`]), stored in segments,
 //! with offset indexes, the start offsets of leader epochs, and recovery after a crash. Every
 //! call is synchronous and may block on the disk; none needs a runtime. All files are accessed
-//! through [`vfs`]. `docs/formats.md` describes every file.
+//! through [`vfs`]. `docs/internals/formats.md` describes every file.
 //!
 //! Not its job: replication, leadership, and which records are committed.
 

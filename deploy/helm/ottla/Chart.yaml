@@ -2,7 +2,7 @@ apiVersion: v2
 name: ottla
 description: A Kafka-compatible, replicated commit log
 type: application
-# That of the chart. If values change, docs/kubernetes.md may have to.
+# That of the chart. If values change, docs/operate/kubernetes.md may have to.
 version: 0.5.0
 # That of the workspace (Cargo.toml).
 appVersion: 0.5.0

@@ -1,4 +1,4 @@
-# Default values of the Ottla chart. See docs/kubernetes.md.
+# Default values of the Ottla chart. See docs/operate/kubernetes.md.
 
 image:
   repository: ottla
@@ -40,7 +40,7 @@ bucket:
   # With the encryption keys under the key `keys`.
   keysSecret: ""
 
-# Declarations (docs/apply.md) that a hook applies after each install, upgrade or sync.
+# Declarations (docs/operate/apply.md) that a hook applies after each install, upgrade or sync.
 apply:
   # Contents by relative path, such as shop.toml or schemas/order.proto. At most 1 MiB in total.
   files: {}
@@ -124,10 +124,10 @@ external:
 
 security:
   # Enables TLS and access control: a Secret with `ca.crt`, `tls.crt` and `tls.key`, as cert-manager writes
-  # it. docs/kubernetes.md#security-and-monitoring lists the names that the certificate must cover.
+  # it. docs/operate/kubernetes.md#security-and-monitoring lists the names that the certificate must cover.
   # With "", anyone who can reach the ports has full access.
   certificates: ""
-  # To secure a running cluster, go through `tls: allow` and then `accessControl: observe` (docs/security.md).
+  # To secure a running cluster, go through `tls: allow` and then `accessControl: observe` (docs/operate/security.md).
   tls: require
   accessControl: "on"
   # The superuser of a new cluster, and a Secret with its password under the key `password`.
@@ -144,12 +144,12 @@ listenHost: 0.0.0.0
 clusterDomain: cluster.local
 
 storage:
-  # To change it, follow docs/kubernetes.md#enlarge-the-volumes.
+  # To change it, follow docs/operate/kubernetes.md#enlarge-the-volumes.
   size: 100Gi
   # "" selects the default StorageClass. Prefer local disks: Ottla replicates the data itself.
   className: ""
   # A second volume for each pod's journal, such as 1Gi. It nearly doubles the write rate if a volume's
-  # bandwidth is the limit. See docs/kubernetes.md#add-journal-volumes.
+  # bandwidth is the limit. See docs/operate/kubernetes.md#add-journal-volumes.
   journal:
     size: ""
     className: ""

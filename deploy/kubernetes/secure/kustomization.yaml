@@ -1,5 +1,5 @@
 # base with TLS and access control. The Secrets `ottla-certs` (ca.crt, tls.crt, tls.key) and
-# `ottla-superuser` (password) come first: docs/kubernetes.md.
+# `ottla-superuser` (password) come first: docs/operate/kubernetes.md.
 #   kubectl apply -k deploy/kubernetes/secure-found     a new cluster, once
 #   kubectl apply -k deploy/kubernetes/secure           when it is healthy, and ever after
 apiVersion: kustomize.config.k8s.io/v1beta1

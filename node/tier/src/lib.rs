@@ -3,7 +3,7 @@
 //! A partition's leader uploads immutable objects and a manifest that lists them, and then commits
 //! the manifest's name through the controller. Only committed objects count, and replicas delete
 //! local records only below what is committed. The active controller's node stores a catalog of the
-//! metadata, and removes the objects that no partition names. `docs/formats.md` has the layout.
+//! metadata, and removes the objects that no partition names. `docs/internals/formats.md` has the layout.
 //!
 //! Not its job: deleting local segments (`ottla_replication`), and authorization.
 

@@ -12,7 +12,7 @@
 //!   an idle partition.
 //!
 //! Why no acknowledged record is lost, and which script tests each rule:
-//! `docs/replication-protocol.md`.
+//! `docs/internals/replication-protocol.md`.
 
 pub(crate) mod comparison;
 mod deletions;

@@ -1,4 +1,4 @@
-"""The differences from Kafka, as in docs/differences-from-kafka.md.
+"""The differences from Kafka, as in docs/reference/differences-from-kafka.md.
 
 Ottla may reject, omit or limit more than Kafka only for an unsupported feature, or if accepting the
 request would lose data or weaken security. Being tidier is no reason.

@@ -18,6 +18,6 @@ def row(library):
 
 
 def test_the_table_lists_the_tested_clients():
-    page = (ROOT / "docs/kafka-clients.md").read_text()
+    page = (ROOT / "docs/develop/kafka-clients.md").read_text()
     (table,) = (block for block in page.split("\n\n") if block.startswith("| library |"))
     assert table.splitlines()[2:] == [row(library) for library in LIBRARIES]

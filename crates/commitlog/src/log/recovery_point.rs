@@ -1,6 +1,6 @@
 //! The recovery point: a position in the active segment up to which everything was intact and
 //! synced, and what a scan of that part would have found. Recovery starts there.
-//! `docs/formats.md` has the format.
+//! `docs/internals/formats.md` has the format.
 //!
 //! It is a hint: if it is missing, damaged or of another segment, the whole segment is read.
 //! It is removed before the part that it covers can change.

@@ -161,7 +161,7 @@ impl VfsFile for RealFile {
     }
 
     fn drop_clean_cache(&self) -> io::Result<()> {
-        // macOS has no such call: see docs/installation.md.
+        // macOS has no such call: see docs/start/installation.md.
         #[cfg(not(target_vendor = "apple"))]
         rustix::fs::fadvise(&self.0, 0, None, rustix::fs::Advice::DontNeed)?;
         Ok(())

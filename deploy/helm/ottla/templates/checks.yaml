@@ -45,17 +45,17 @@ new image and configuration. `helm template` gets none of these, which kubectl w
       {{- $size := .resources.requests.storage -}}
       {{- $class := .storageClassName | default "" -}}
       {{- if or (ne (include "ottla.bytes" $size) (include "ottla.bytes" $.Values.storage.size)) (ne $class $.Values.storage.className) -}}
-        {{- fail (printf "the StatefulSet has storage.size %s and storage.className %q, which Kubernetes cannot change: follow docs/kubernetes.md#enlarge-the-volumes" $size $class) -}}
+        {{- fail (printf "the StatefulSet has storage.size %s and storage.className %q, which Kubernetes cannot change: follow docs/operate/kubernetes.md#enlarge-the-volumes" $size $class) -}}
       {{- end -}}
       {{- $journal := (include "ottla.claims" $ | fromJson).journal | default dict -}}
       {{- $size = dig "journalClaim" "resources" "requests" "storage" "0" $live -}}
       {{- $class = dig "journalClaim" "storageClassName" "" $live -}}
       {{- if or (ne (include "ottla.bytes" $size) (include "ottla.bytes" ($journal.size | default "0"))) (ne $class ($journal.className | default "")) -}}
-        {{- fail "Kubernetes cannot change storage.journal in a StatefulSet: follow docs/kubernetes.md#add-journal-volumes" -}}
+        {{- fail "Kubernetes cannot change storage.journal in a StatefulSet: follow docs/operate/kubernetes.md#add-journal-volumes" -}}
       {{- end -}}
     {{- end -}}
     {{- /* A failed hook uses up its revision. */ -}}
-    {{- $hint := print "Nothing was changed. If this change repairs a pod, see docs/kubernetes.md#repair-a-pod. " (printf $howToSkip (add1 .Release.Revision)) -}}
+    {{- $hint := print "Nothing was changed. If this change repairs a pod, see docs/operate/kubernetes.md#repair-a-pod. " (printf $howToSkip (add1 .Release.Revision)) -}}
     {{- $args := append $check (print "--hint=" (.Release.IsInstall | ternary "Run `helm uninstall` before you install again." $hint)) -}}
     {{- if $live.isRollingOut -}}
       {{- $args = append $args "--repair" -}}
@@ -72,7 +72,7 @@ new image and configuration. `helm template` gets none of these, which kubectl w
   {{- end -}}
 
   {{- /* A rollback runs the hook that was stored with its target, so this one must not depend on $live. */ -}}
-  {{- $hint := printf "--hint=No pod was changed, but Helm rejects upgrades until you run `kubectl -n %s delete secret -l owner=helm,name=%s,status=pending-rollback`. To repair a pod, see docs/kubernetes.md#repair-a-pod. To accept an outage, add --no-hooks." .Release.Namespace .Release.Name -}}
+  {{- $hint := printf "--hint=No pod was changed, but Helm rejects upgrades until you run `kubectl -n %s delete secret -l owner=helm,name=%s,status=pending-rollback`. To repair a pod, see docs/operate/kubernetes.md#repair-a-pod. To accept an outage, add --no-hooks." .Release.Namespace .Release.Name -}}
   {{- $args := concat $check (list (print "--service=" (include "ottla.name" .) ":7401") $hint) -}}
   {{- include "ottla.hook" (dict "root" . "name" "check-rollback" "events" "pre-rollback" "args" $args) -}}
   {{- include "ottla.hook" (dict "root" . "name" "test" "events" "test" "args" (list "cluster" "check" (print "--bootstrap=" $service))) -}}

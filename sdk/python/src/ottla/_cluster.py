@@ -1,4 +1,4 @@
-"""Routes requests to leaders and coordinators, and retries them. See docs/client-guide.md."""
+"""Routes requests to leaders and coordinators, and retries them. See docs/internals/writing-a-client.md."""
 
 import asyncio
 import contextlib

@@ -1,4 +1,4 @@
-"""Compressed record batches in Kafka's v2 format. See docs/formats.md."""
+"""Compressed record batches in Kafka's v2 format. See docs/internals/formats.md."""
 
 import struct
 from typing import Any, Literal, get_args

@@ -1,4 +1,4 @@
-// Builds compressed batches in Kafka's v2 format. See docs/formats.md.
+// Builds compressed batches in Kafka's v2 format. See docs/internals/formats.md.
 
 import { promisify } from "node:util";
 import zlib from "node:zlib";

@@ -1,4 +1,4 @@
-//! A file of the key index: sorted entries in checksummed pages. See `docs/formats.md`.
+//! A file of the key index: sorted entries in checksummed pages. See `docs/internals/formats.md`.
 //!
 //! Hashes are uniform, so interpolation finds one in two or three reads. A run therefore needs no
 //! memory, whatever its size.

@@ -1,4 +1,4 @@
-//! Opening a log with a damaged file: the table of docs/formats.md ("Damaged files").
+//! Opening a log with a damaged file: the table of docs/internals/formats.md ("Damaged files").
 //!
 //! Whatever is done to one file, opening does not fail, no record changes or moves, and only
 //! the records that the table names are lost.

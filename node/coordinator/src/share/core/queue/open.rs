@@ -13,7 +13,7 @@ pub(super) struct Open {
     pub(super) state: State,
 }
 
-const _: () = assert!(size_of::<Open>() <= 32, "docs/queues.md states the memory of a job");
+const _: () = assert!(size_of::<Open>() <= 32, "docs/develop/queues.md states the memory of a job");
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
