@@ -171,9 +171,11 @@ fn create_authority(dir: &Path) -> anyhow::Result<()> {
 }
 
 /// Makes the certificate of a local cluster's nodes.
-pub(crate) fn of_local_cluster(dir: &Path) -> anyhow::Result<()> {
+pub(crate) fn of_local_cluster(dir: &Path, advertised: Option<&str>) -> anyhow::Result<()> {
     create_authority(dir)?;
-    write(dir, "node", &issue(dir, ("node", NODE), &HERE.map(str::to_owned), NODE_DAYS)?)?;
+    let other = advertised.filter(|host| !HERE.contains(host));
+    let hosts: Vec<_> = HERE.into_iter().chain(other).map(str::to_owned).collect();
+    write(dir, "node", &issue(dir, ("node", NODE), &hosts, NODE_DAYS)?)?;
     Ok(())
 }
 

@@ -2,6 +2,7 @@
 //! that users can kill it.
 
 mod fixture;
+mod network;
 mod secure;
 
 use anyhow::{Context, bail};
@@ -40,7 +41,8 @@ Examples:
   ottla dev
   ottla dev --nodes 1 --dir /tmp/one
   ottla dev --any-port --restart
-  ottla dev --secure --dir /tmp/secured")]
+  ottla dev --secure --dir /tmp/secured
+  ottla dev --nodes 1 --listen 0.0.0.0 --port-map 19092:9092")]
 pub(crate) struct Args {
     /// Number of nodes. Default: the number already in the directory, or 3 for a new cluster.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=5))]
@@ -80,6 +82,9 @@ pub(crate) struct Args {
     /// Output format for addresses and events.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
+
+    #[command(flatten)]
+    network: network::NetworkArgs,
 }
 
 pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
@@ -97,10 +102,20 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<ExitCode> {
     let layout = Layout::open(temporary.as_ref().map_or(&args.dir, TempDir::path))?;
     let plan = plan(&args, &layout)?;
     layout.check_stopped(&plan)?;
+    let exposure = tokio::select! {
+        exposure = args.network.exposure() => exposure?,
+        () = stop.received() => return Ok(ExitCode::SUCCESS),
+    };
+    let plan = match exposure {
+        Some(exposure) => ports::exposed(plan, exposure)?,
+        None if args.any_port || args.fixture => plan,
+        None => ports::standard(plan)?,
+    };
     if plan.secure {
-        secure::make_certificates(&layout)?;
+        secure::make_certificates(&layout, &plan)?;
+    } else if plan.exposure.as_ref().is_some_and(|it| !it.ip.is_loopback()) {
+        diagnose("anyone who can connect has full access; --secure requires a login");
     }
-    let plan = if args.any_port || args.fixture { plan } else { ports::standard(plan)? };
     // Each node is another process of this binary.
     let program = std::env::current_exe().context("cannot locate the current executable")?;
     let mut dev = Dev { args, documents, cluster: Cluster::start(program, layout, plan)? };
@@ -183,22 +198,36 @@ impl Dev {
         }
         if self.cluster.plan.secure {
             secure::introduce(&self.cluster.layout, &bootstrap, self.args.format).await?;
-        } else if bootstrap != DEFAULT_BOOTSTRAP && self.args.format == Format::Text {
+        }
+        self.announce_ready()?;
+        Ok(reach)
+    }
+
+    fn announce_ready(&self) -> anyhow::Result<()> {
+        let plan = &self.cluster.plan;
+        let nodes: Vec<_> = plan.nodes.iter().map(|node| plan.advertised(node)).collect();
+        let bootstrap = Vec::from_iter(nodes.iter().map(|[grpc, ..]| grpc.as_str())).join(",");
+        if self.args.format == Format::Json {
+            output::json(&json!({ "event": "ready", "bootstrap": bootstrap }))?;
+            return Ok(());
+        }
+        if !plan.secure && bootstrap != DEFAULT_BOOTSTRAP {
             output::line(&format!("to connect, run: export OTTLA_BOOTSTRAP={bootstrap}"))?;
         }
-        match self.args.format {
-            Format::Text => {
-                if let Some(first) = self.cluster.plan.nodes.first() {
-                    let scheme = if self.cluster.plan.secure { "https" } else { "http" };
-                    let port = first.http_port;
-                    output::line(&format!("schema registry: {scheme}://{}", first.rest()))?;
-                    output::line(&format!("in a browser: {scheme}://localhost:{port}/"))?;
-                }
-                output::line("ready")?;
-            }
-            Format::Json => output::json(&json!({ "event": "ready", "bootstrap": bootstrap }))?,
+        if plan.exposure.is_some() {
+            output::line(&format!(
+                "on this host or in this container: --bootstrap {}",
+                plan.bootstrap()
+            ))?;
         }
-        Ok(reach)
+        if let Some([_, http, _, rest]) = nodes.first() {
+            let scheme = if plan.secure { "https" } else { "http" };
+            let http = http.replace("127.0.0.1:", "localhost:");
+            output::line(&format!("schema registry: {scheme}://{rest}"))?;
+            output::line(&format!("in a browser: {scheme}://{http}/"))?;
+        }
+        output::line("ready")?;
+        Ok(())
     }
 
     /// Prints all addresses.
@@ -212,7 +241,7 @@ impl Dev {
 
     fn announce_node(&self, process: &Process) -> anyhow::Result<()> {
         let node = &process.node;
-        let (grpc, http, kafka, rest) = (node.grpc(), node.http(), node.kafka(), node.rest());
+        let [grpc, http, kafka, rest] = self.cluster.plan.advertised(node);
         let dir = self.cluster.layout.node_dir(node).display().to_string();
         let pid = process.pid;
         match self.args.format {

@@ -5,7 +5,7 @@
 
 use crate::certs;
 use anyhow::Context as _;
-use ottla_cli::local::Layout;
+use ottla_cli::local::{Layout, Plan};
 use ottla_cli::output::{self, Format};
 use ottla_client::{ClientOptions, Credentials, HostPort, UserChange};
 use ottla_profiles::ProfileFile;
@@ -33,10 +33,10 @@ pub(super) fn reach(layout: &Layout) -> Credentials {
 }
 
 /// Makes an authority at the first start, and a certificate for the nodes at each.
-pub(super) fn make_certificates(layout: &Layout) -> anyhow::Result<()> {
+pub(super) fn make_certificates(layout: &Layout, plan: &Plan) -> anyhow::Result<()> {
     let [ca, ..] = layout.certificates();
     let dir = ca.parent().context("certificates are in a directory")?;
-    certs::of_local_cluster(dir)
+    certs::of_local_cluster(dir, plan.exposure.as_ref().map(|it| &*it.host))
 }
 
 /// Creates the administrator unless its password was written down before, and says how commands

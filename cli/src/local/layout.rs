@@ -13,6 +13,7 @@
 //! DIR/node-1/data/       the node's data directory
 //! ```
 
+use super::Exposure;
 use anyhow::{Context, bail};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -42,6 +43,12 @@ pub struct NodePlan {
 }
 
 impl NodePlan {
+    /// Returns the gRPC, HTTP, Kafka and REST ports that the node has by default.
+    pub(super) fn standard_ports(&self) -> [u16; 4] {
+        let index = self.node_id.saturating_sub(1) as u16;
+        [7401, 7501, 9092, 7601].map(|first| index.saturating_add(first))
+    }
+
     /// The address for clients.
     pub fn grpc(&self) -> String {
         format!("127.0.0.1:{}", self.grpc_port)
@@ -74,6 +81,9 @@ pub struct Plan {
     /// Whether it has TLS and access control.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub secure: bool,
+    /// Not stored, so that each run listens only on loopback unless it is told otherwise.
+    #[serde(skip)]
+    pub exposure: Option<Exposure>,
 }
 
 impl Plan {
@@ -86,10 +96,18 @@ impl Plan {
             kafka_port: 0,
             rest_port: 0,
         };
-        Self { cluster_id, nodes: (1..=nodes).map(node).collect(), secure: false }
+        Self { cluster_id, nodes: (1..=nodes).map(node).collect(), secure: false, exposure: None }
     }
 
-    /// Every gRPC address, as `--bootstrap` takes it.
+    /// Returns the gRPC, HTTP, Kafka and REST addresses that applications use.
+    pub fn advertised(&self, node: &NodePlan) -> [String; 4] {
+        match &self.exposure {
+            Some(exposure) => node.standard_ports().map(|port| exposure.advertise(port)),
+            None => [node.grpc(), node.http(), node.kafka(), node.rest()],
+        }
+    }
+
+    /// Every gRPC address on loopback, as `--bootstrap` takes it.
     pub fn bootstrap(&self) -> String {
         self.nodes.iter().map(NodePlan::grpc).collect::<Vec<_>>().join(",")
     }
@@ -212,6 +230,10 @@ impl Layout {
             shutdown_timeout_ms: u64,
             #[serde(flatten)]
             security: BTreeMap<&'static str, String>,
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            console_hosts: Vec<String>,
+            #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+            listeners: BTreeMap<&'static str, BTreeMap<&'static str, String>>,
             voters: BTreeMap<String, String>,
         }
         let [ca, certificate, key] = self.certificates().map(|file| file.display().to_string());
@@ -223,7 +245,7 @@ impl Layout {
             ("access_control", "on".to_owned()),
         ];
         let voters = plan.nodes.iter().map(|node| (node.node_id.to_string(), node.grpc()));
-        let config = Config {
+        let mut config = Config {
             node_id: node.node_id,
             cluster_id: plan.cluster_id.clone(),
             data_dir: self.node_dir(node).join("data"),
@@ -236,8 +258,23 @@ impl Layout {
             dev: true,
             shutdown_timeout_ms: SHUTDOWN_TIMEOUT_MS,
             security: if plan.secure { security.into() } else { BTreeMap::new() },
+            console_hosts: Vec::new(),
+            listeners: BTreeMap::new(),
             voters: voters.collect(),
         };
+        if let Some(exposure) = &plan.exposure {
+            let [grpc, http, kafka, rest] = node.standard_ports();
+            config.http_listen = exposure.listen(http).to_string();
+            config.rest_listen = exposure.listen(rest).to_string();
+            config.console_hosts.push(exposure.advertise(http));
+            let listener = [
+                ("listen", exposure.listen(grpc).to_string()),
+                ("advertise", exposure.advertise(grpc)),
+                ("kafka_listen", exposure.listen(kafka).to_string()),
+                ("kafka_advertise", exposure.advertise(kafka)),
+            ];
+            config.listeners.insert("published", listener.into());
+        }
         let header = "# Written by `ottla dev` at every start; changes are lost.\n";
         Ok(header.to_owned() + &toml::to_string(&config)?)
     }

@@ -3,11 +3,13 @@
 //! Not its job: when nodes start and stop.
 
 mod cluster;
+mod exposure;
 mod layout;
 pub mod ports;
 mod process;
 
 pub use cluster::Cluster;
+pub use exposure::{Exposure, PortMap};
 pub use layout::{Layout, NodePlan, Plan};
 pub use process::Process;
 

@@ -1,42 +1,45 @@
 //! The ports of a development cluster: the standard ones, or free ones.
 
+use super::Exposure;
 use super::layout::{NodePlan, Plan};
 use anyhow::{Context, bail};
 use std::net::{Ipv4Addr, TcpListener};
 use tokio::net::TcpSocket;
 
-/// gRPC port of the first node; the others follow.
-const FIRST_GRPC_PORT: u16 = 7401;
-
-/// HTTP port of the first node; the others follow.
-const FIRST_HTTP_PORT: u16 = 7501;
-
-/// Port of the first node for Kafka's clients; the others follow.
-const FIRST_KAFKA_PORT: u16 = 9092;
-
-/// REST port of the first node; the others follow.
-const FIRST_REST_PORT: u16 = 7601;
-
 /// Moves the cluster to the standard ports. A Kafka or REST port that is in use is replaced with a
 /// free one.
 pub fn standard(mut plan: Plan) -> anyhow::Result<Plan> {
-    for (index, node) in (0..).zip(&mut plan.nodes) {
-        node.grpc_port = FIRST_GRPC_PORT + index;
-        node.http_port = FIRST_HTTP_PORT + index;
+    for node in &mut plan.nodes {
+        [node.grpc_port, node.http_port, node.kafka_port, node.rest_port] = node.standard_ports();
     }
     check(&plan)?;
     let mut held = Vec::new();
-    for (index, node) in (0..).zip(&mut plan.nodes) {
-        for (first, port) in
-            [(FIRST_KAFKA_PORT, &mut node.kafka_port), (FIRST_REST_PORT, &mut node.rest_port)]
-        {
-            let listener =
-                bind(first + index).or_else(|_| bind(0)).context("cannot find a free port")?;
+    for node in &mut plan.nodes {
+        for port in [&mut node.kafka_port, &mut node.rest_port] {
+            let listener = bind(*port).or_else(|_| bind(0)).context("cannot find a free port")?;
             *port = listener.local_addr()?.port();
             held.push(listener);
         }
     }
     Ok(plan)
+}
+
+/// Gives the standard ports to outside clients. Nodes connect to each other on other, free ports,
+/// because the advertised addresses may be unreachable from inside a container.
+pub fn exposed(mut plan: Plan, exposure: Exposure) -> anyhow::Result<Plan> {
+    let ports: Vec<_> = plan.nodes.iter().flat_map(NodePlan::standard_ports).collect();
+    exposure.check(&ports)?;
+    for address in ports.iter().map(|port| exposure.listen(*port)) {
+        TcpListener::bind(address).with_context(|| format!("cannot listen on {address}"))?;
+    }
+    for node in &mut plan.nodes {
+        for port in [&mut node.grpc_port, &mut node.kafka_port] {
+            if ports.contains(port) {
+                *port = 0;
+            }
+        }
+    }
+    Ok(Plan { exposure: Some(exposure), ..plan })
 }
 
 /// Keeps the cluster's ports, and replaces those that are unset or taken.
