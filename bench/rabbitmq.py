@@ -1,12 +1,4 @@
-"""RabbitMQ: three nodes, quorum queues or streams of three replicas.
-
-A quorum queue confirms when a majority has synced the record (the write-ahead log of its
-Raft is synced with fdatasync), so that it stands beside durability=disk; a stream confirms
-when a majority has written it, and leaves syncing to the system: durability=memory. Both
-over AMQP 0.9.1 with publisher confirms. RabbitMQ's own protocol for streams, and its own
-load generators, are not used: the one's client and the others are not to be had from the
-registries that this project builds from without a Java build of their own.
-"""
+"""Runs a cluster of three RabbitMQ nodes."""
 
 import os
 import shutil
@@ -16,7 +8,6 @@ from pathlib import Path
 from harness.ports import is_listening, reserve_ports
 from harness.process import stop
 from harness.wait import wait_until
-from servers import build_load, load
 
 # Debian's own command changes the user; this one is what it runs.
 SERVER = Path("/usr/lib/rabbitmq/bin/rabbitmq-server")
@@ -24,12 +15,6 @@ CONTROL = Path("/usr/lib/rabbitmq/bin/rabbitmqctl")
 
 
 class RabbitMq:
-    kind = None
-
-    def __init__(self, args):
-        self.args = args
-        self.program = None
-
     def missing(self):
         if not SERVER.exists():
             return "rabbitmq-server is not installed"
@@ -41,7 +26,7 @@ class RabbitMq:
         said = subprocess.run(ask, check=True, stdout=subprocess.PIPE, text=True)
         return f"RabbitMQ {said.stdout}"
 
-    def run(self, folder):
+    def run(self, folder, measure):
         ports = reserve_ports(7)
         log = open(folder / "log", "w", encoding="utf-8")
         mapper = subprocess.Popen(["epmd", "-port", str(ports[6]), "-address", "127.0.0.1"])
@@ -56,29 +41,11 @@ class RabbitMq:
             wait_until("AMQP listeners", lambda: all(map(is_listening, ports[:3])))
             addresses = [f"127.0.0.1:{port}" for port in ports[:3]]
             pids = [int(Path(place["RABBITMQ_PID_FILE"]).read_text()) for place in places]
-            return self.measure(addresses, pids)
+            return measure(addresses, pids)
         finally:
             stop(*servers)
             stop(mapper)
             log.close()
-
-    def measure(self, servers, pids):
-        self.program = self.program or build_load("rabbitmq-load")
-        return load(self.program, servers, pids, self.args, ["--kind", self.kind])
-
-
-class Quorum(RabbitMq):
-    name = "rabbitmq-quorum"
-    kind = "quorum"
-    durabilities = ("disk",)
-    why = "quorum queues sync before they confirm: --durability disk"
-
-
-class Stream(RabbitMq):
-    name = "rabbitmq-stream"
-    kind = "stream"
-    durabilities = ("memory",)
-    why = "streams do not sync before they confirm: --durability memory"
 
 
 def environment(index, ports, folder):
@@ -113,6 +80,6 @@ def environment(index, ports, folder):
 def are_online(place, servers):
     """Whether the first node knows that all of them run."""
     if any(server.poll() is not None for server in servers):
-        raise SystemExit("bench/run: a RabbitMQ node has ended")
+        raise SystemExit("a RabbitMQ node exited")
     ask = [CONTROL, "-q", "await_online_nodes", str(len(servers)), "--timeout", "10"]
     return subprocess.run(ask, env=place, capture_output=True, check=False).returncode == 0

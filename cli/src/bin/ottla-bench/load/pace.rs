@@ -2,8 +2,7 @@
 //! room.
 //!
 //! One thread keeps the time for all writers. The runtime's timers have a resolution of a
-//! millisecond, which would be most of the measured latency. The loads on other systems
-//! (`bench/peers`) use this file too.
+//! millisecond, which would be most of the measured latency.
 
 use std::sync::Arc;
 use std::thread;
