@@ -3,7 +3,7 @@
 #   docker build -f deploy/docker/Dockerfile -t ottla .
 #
 # Stages: `runtime` is all but the program; `prebuilt` puts a program into it that was
-# built already (the tests do, where no registry is reached); the last one builds it.
+# built already (for deploy/release and the tests); the last one builds it.
 
 ARG RUST=rust:1.95-bookworm
 # The C library of the builder's Debian, and nothing else.
@@ -31,9 +31,9 @@ HEALTHCHECK --interval=10s --timeout=5s --start-period=30s --retries=3 \
 ENTRYPOINT ["/usr/bin/ottla"]
 CMD ["node"]
 
-# The context has the programs in usr/bin and an empty var/lib/ottla, and nothing else.
+# The context has the programs and licence notices in usr, and an empty var/lib/ottla.
 FROM runtime AS prebuilt
-COPY usr/bin /usr/bin
+COPY usr /usr
 COPY --chown=65532:65532 var/lib/ottla /var/lib/ottla
 VOLUME /var/lib/ottla
 

@@ -17,7 +17,10 @@ class BinaryHook(BuildHookInterface):  # type: ignore[type-arg]
             raise ValueError(f"OTTLA must be the absolute path of a program, not {binary}")
         build_data["force_include"][binary] = "ottla_testing/ottla"
         build_data["pure_python"] = False
-        build_data["tag"] = "py3-none-" + re.sub("[-.]", "_", sysconfig.get_platform())
+        # deploy/release names the platform, because only its binaries are portable.
+        if platform := os.environ.get("WHEEL_PLATFORM"):
+            build_data["force_include"][f"{binary}-bench"] = "ottla_testing/ottla-bench"
+        build_data["tag"] = "py3-none-" + re.sub("[-.]", "_", platform or sysconfig.get_platform())
 
     def _build(self) -> str:
         command = [

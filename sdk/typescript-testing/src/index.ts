@@ -2,11 +2,10 @@
 
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
+import { findBinary } from "./binary.js";
 import { Fixture, type Event } from "./fixture.js";
 
 export { ClusterError } from "./fixture.js";
-
-const BUNDLED = join(__dirname, `../bin/${process.platform}-${process.arch}/ottla`);
 
 // Test machines often have little free space.
 const DEFAULT_OPTIONS = { disk_refuse_free_bytes: 0, disk_alert_free_bytes: 0 };
@@ -47,7 +46,7 @@ export class Cluster implements AsyncDisposable {
       secure,
       options,
       apply = [],
-      binary = process.env.OTTLA || BUNDLED,
+      binary = process.env.OTTLA || findBinary(),
       ...rest
     } = settings;
     const [unknown] = Object.keys(rest);

@@ -12,6 +12,8 @@ from contextlib import AbstractContextManager, ExitStack, suppress
 from pathlib import Path
 from typing import Any, NamedTuple, Self
 
+from ._command import BINARY
+
 __all__ = ["Cluster", "ClusterError", "Node"]
 
 # Test machines often have little free space.
@@ -56,7 +58,7 @@ class Cluster:
         `apply` names declaration files or directories, as for `ottla apply`.
         """
         paths = [apply] if isinstance(apply, str | os.PathLike) else apply
-        self.binary = Path(binary or os.environ.get("OTTLA") or Path(__file__).with_name("ottla"))
+        self.binary = Path(binary or os.environ.get("OTTLA") or BINARY)
         env = {name: it for name, it in os.environ.items() if not name.startswith("OTTLA_")}
         env |= {
             f"OTTLA_{name.upper()}": str(it)
