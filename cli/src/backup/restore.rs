@@ -60,7 +60,8 @@ pub(crate) struct Restore {
     #[arg(long)]
     access: bool,
 
-    /// File that tracks progress below feature level 7. Default: one file per target cluster,
+    /// File that tracks progress if the cluster is not upgraded to 0.5.0 yet.
+    /// Default: one file per target cluster,
     /// next to the manifest.
     #[arg(long, value_name = "FILE")]
     journal: Option<PathBuf>,

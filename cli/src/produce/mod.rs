@@ -89,8 +89,8 @@ pub(crate) struct Args {
     #[arg(long, value_name = "P")]
     partition: Option<u32>,
 
-    /// Write without a producer ID, so retries may create duplicates. Use this for clusters at
-    /// feature level 1, which cannot allocate producer IDs.
+    /// Write without a producer ID, so retries may create duplicates. Use this for old
+    /// clusters that cannot allocate producer IDs.
     #[arg(long)]
     no_idempotence: bool,
 

@@ -11,7 +11,7 @@ use tokio::time::timeout;
 
 /// Delete topics and all their records.
 ///
-/// From feature level 6 on, `ottla topic restore` undoes this for deletion_grace_ms, by default a
+/// `ottla topic restore` undoes this for deletion_grace_ms, by default a
 /// day, unless the disks fill.
 #[derive(clap::Args)]
 #[command(after_help = "\
