@@ -32,6 +32,16 @@ jobs:
       command: .ci/long ${{ matrix.part }}
       minutes: 90
 
+  arm:
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: rustup default 1.95.0
+      - run: cargo test --workspace --locked
+
   # Not in a container, because it needs the engine's ports and mounts.
   docker:
     runs-on: ubuntu-24.04

@@ -18,7 +18,8 @@ jobs:
       # Pins the Rust toolchain.
       image: rust:1.95.0-bookworm
       # The tests create network namespaces, cgroups and loop devices, and need orphans to be reaped.
-      options: --privileged --init --cgroupns host --volume /dev:/dev
+      # /tmp is a volume, because Linux cannot mount an overlay on the container's own overlay.
+      options: --privileged --init --cgroupns host --volume /dev:/dev --volume /tmp
     steps:
       - uses: actions/checkout@v4
         with:
