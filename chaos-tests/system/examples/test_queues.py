@@ -75,8 +75,9 @@ def test_rpc(test: Fixture) -> None:
     assert test.drained("shout").dead_letters == 1
 
 
-def test_notifications(test: Fixture, tmp_path: Path) -> None:
-    script, interval = "notifications.py", 2
+def test_notifications(test: Fixture, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    interval = 2
 
     def events(process: LineProcess, kind: str, count: int) -> list[dict[str, Any]]:
         """Reads all events up to the `count`th of this kind."""
@@ -86,13 +87,12 @@ def test_notifications(test: Fixture, tmp_path: Path) -> None:
         return found
 
     test.env["WEBHOOK_SECRET"] = "whsec_" + base64.b64encode(os.urandom(32)).decode()
-    receiver = test.start(script, "receive", "0")
+    receiver = test.start("notifications/webhook.py", "0")
     address = f"127.0.0.1:{json.loads(receiver.next())['port']}"
-    declarations = (EXAMPLES / "notifications.toml").read_text()
-    (tmp_path / "notifications.toml").write_text(declarations.replace("127.0.0.1:8080", address))
+    declarations = (EXAMPLES / "notifications/channels.toml").read_text()
+    (tmp_path / "channels.toml").write_text(declarations.replace("127.0.0.1:8080", address))
     (tmp_path / "webhook.secret").write_text(test.env["WEBHOOK_SECRET"] + "\n")
-    test.dev.cli("apply", tmp_path / "notifications.toml")
-    fields = ("user", "kind", "channels", "priority", "text")
+    test.dev.cli("apply", EXAMPLES / "notifications/cluster.toml", tmp_path / "channels.toml")
     rows = [
         ("ada", "newsletter", ["email"], 0, "news"),
         ("ada", "order.paid", ["email", "sms"], 0, "paid"),
@@ -100,11 +100,13 @@ def test_notifications(test: Fixture, tmp_path: Path) -> None:
         ("bob", "reminder", ["sms"], 0, "reminder"),
         ("eve", "login", ["email", "sms"], 9, "code"),
     ]
-    lines = "".join(json.dumps(dict(zip(fields, row, strict=True))) + "\n" for row in rows)
-    test.run(script, "send", stdin=lines)
-    email, sms = test.start(script, "email"), test.start(script, "sms", f"--interval={interval}")
+    for user, kind, channels, priority, text in rows:
+        flags = [f"--kind={kind}", f"--priority={priority}", "--channels", *channels]
+        test.run("notifications/send.py", user, *flags, stdin=text)
+    email = test.start("notifications/mail.py")
+    sms = test.start("notifications/sms.py", f"--interval={interval}")
 
-    assert [event["text"] for event in events(email, "sent", 3)] == ["code", "news", "paid"]
+    assert email.take(6)[1::2] == ["sent: code", "sent: news", "sent: paid"]
 
     texts = events(sms, "sent", 4)
     sent = {event["text"]: event for event in texts if event["event"] == "sent"}

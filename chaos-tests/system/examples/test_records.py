@@ -14,6 +14,6 @@ def test_a_group_resumes_where_it_stopped(test):
     assert first.take(2) == ["b'alice' b'20:00'", "None b'no key'"]
     stop(first)
     assert first.returncode == 0
-    test.run("transfer.py", "accounts", "alice", "bob", "12")
+    test.run("producer.py", "accounts", stdin="alice:-12\nbob:12\n")
     second = test.start("consumer.py", "--group=audit", "accounts")
     assert second.take(2) == ["b'alice' b'-12'", "b'bob' b'12'"]
