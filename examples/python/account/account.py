@@ -6,9 +6,6 @@ import sys
 
 import ottla
 
-# The client can start as long as any of these nodes is up.
-NODES = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403"
-
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("account")
 parser.add_argument("command", choices=["deposit", "withdraw"])
@@ -38,7 +35,7 @@ def decide(balance: int) -> list[ottla.ProducerRecord]:
     return [ottla.ProducerRecord(json.dumps(event))]
 
 
-with ottla.Client(NODES) as client:
+with ottla.Client() as client:
     accounts = client.keys("accounts")
     try:
         for _ in range(args.times):

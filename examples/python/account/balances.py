@@ -5,10 +5,8 @@ from collections import Counter
 
 import ottla
 
-NODES = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403"
-
 balances: Counter[str] = Counter()
-with ottla.Client(NODES) as client, client.consumer("accounts") as consumer:
+with ottla.Client() as client, client.consumer("accounts") as consumer:
     signal.signal(signal.SIGINT, lambda *_: consumer.stop())
     for event in consumer:
         account = (event.key or b"").decode()

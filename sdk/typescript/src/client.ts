@@ -16,7 +16,7 @@ import { rejectUnknown, requireIntegers, requireName } from "./validate.js";
 import { Worker, type WorkerOptions } from "./worker/worker.js";
 
 export interface ClientOptions {
-  /** `HOST:PORT` of some nodes. Default: `OTTLA_BOOTSTRAP`, or `127.0.0.1:7401`. */
+  /** `HOST:PORT` of some nodes. Default: `OTTLA_BOOTSTRAP`, or those of `ottla dev`. */
   bootstrap?: string | readonly string[];
   /** Default: `credentialsFromEnv()`. */
   credentials?: Credentials;

@@ -87,6 +87,7 @@ export class Cluster {
       if (at < performance.now() - AVOID_FAILED_NODE_MS) this.#failedAt.delete(node);
     }
     const known = [...new Set([...this.transport.bootstrap, ...this.#nodes.values()])];
+    if (this.#failedAt.size && !this.#nodes.size) known.push(...this.transport.fallback);
     const healthy = known.filter((it) => !this.#failedAt.has(it));
     const usable = healthy.length ? healthy : known;
     return usable[++this.#turn % usable.length]!;

@@ -79,13 +79,17 @@ export class Transport {
   readonly #open = new Set<Connection>();
   readonly #security: Security;
   readonly bootstrap: string[];
+  /** The other nodes of `ottla dev`, if no address was given. A smaller cluster lacks them. */
+  readonly fallback: string[];
 
   constructor(readonly settings: Settings) {
     const { bootstrap, credentials, clientId } = settings;
     if (!/^[ -~]{0,255}$/.test(clientId)) {
       throw new TypeError("clientId must have at most 255 printable ASCII characters");
     }
-    this.bootstrap = parseAddresses(bootstrap ?? (process.env.OTTLA_BOOTSTRAP || "127.0.0.1:7401"));
+    const given = bootstrap ?? (process.env.OTTLA_BOOTSTRAP || undefined);
+    this.bootstrap = parseAddresses(given ?? "127.0.0.1:7401");
+    this.fallback = given ? [] : ["127.0.0.1:7402", "127.0.0.1:7403"];
     this.#security = securityOf(credentials ?? credentialsFromEnv());
   }
 

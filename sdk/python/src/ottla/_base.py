@@ -106,7 +106,7 @@ class BaseClient:
         """Creates a client, which connects on first use. Durations are in seconds.
 
         Args:
-            bootstrap: `HOST:PORT` of some nodes. Default: `OTTLA_BOOTSTRAP`, or `127.0.0.1:7401`.
+            bootstrap: `HOST:PORT` of some nodes. Default: `OTTLA_BOOTSTRAP`, or those of `ottla dev`.
             credentials: Default: `Credentials.from_env()`.
             client_id: Identifies the application for quotas.
             timeout: How long a call is retried. Default: 30, and 120 for `send`.
@@ -141,9 +141,9 @@ def reload_environment() -> None:
             client._core = client._create_core()
 
 
-def _addresses(bootstrap: str | Iterable[str] | None) -> list[str]:
-    if bootstrap is None:
-        bootstrap = os.environ.get("OTTLA_BOOTSTRAP") or "127.0.0.1:7401"
+def _addresses(bootstrap: str | Iterable[str] | None) -> list[str] | None:
+    if bootstrap is None and not (bootstrap := os.environ.get("OTTLA_BOOTSTRAP")):
+        return None
     addresses = [
         it.strip() for it in (bootstrap.split(",") if isinstance(bootstrap, str) else bootstrap)
     ]

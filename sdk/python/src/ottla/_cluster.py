@@ -1,4 +1,7 @@
-"""Routes requests to leaders and coordinators, and retries them. See docs/internals/writing-a-client.md."""
+"""Routes requests to leaders and coordinators, and retries them.
+
+See docs/internals/writing-a-client.md.
+"""
 
 import asyncio
 import contextlib
@@ -37,6 +40,9 @@ FIRST_ATTEMPT_TIMEOUT = 2
 MAX_ATTEMPT_TIMEOUT = 30
 ROUTE_CHECK_INTERVAL = 1
 AVOID_FAILED_NODE_FOR = 10
+
+# The nodes of `ottla dev`. A smaller cluster has only the first.
+DEV_NODES = ["127.0.0.1:7401", "127.0.0.1:7402", "127.0.0.1:7403"]
 
 MAX_CACHED_NAMES = 10_000
 ROUTES_PER_CHECK = 50
@@ -83,26 +89,29 @@ class Cache(Generic[T]):
 
 class Cluster:
     def __init__(
-        self, runtime: Runtime, transport: Transport, bootstrap: list[str], timeout: float
+        self, runtime: Runtime, transport: Transport, bootstrap: list[str] | None, timeout: float
     ) -> None:
         self.runtime, self.transport, self.timeout = runtime, transport, timeout
         self.nodes: dict[int, str] = {}
         self.topics = Cache(self._load_topic)
         self._coordinators = Cache(self._load_coordinator)
-        self._bootstrap = bootstrap
+        self._bootstrap = bootstrap or DEV_NODES[:1]
+        self._fallback = [] if bootstrap else DEV_NODES[1:]
         self._failed_at: dict[str, float] = {}
         self.last_error = "no response"
         self._fenced: set[str] = set()
         self._waiting_fetches = 0
         self._route_checks: dict[str, asyncio.Event] = {}
         self._watcher: asyncio.Task[None] | None = None
-        self._turn = random.randrange(len(bootstrap))
+        self._turn = random.randrange(len(self._bootstrap))
 
     def next_node(self) -> str:
         """Rotates among the nodes, because an isolated one has stale metadata."""
         known = list(dict.fromkeys([*self._bootstrap, *self.nodes.values()]))
         recently = monotonic() - AVOID_FAILED_NODE_FOR
         self._failed_at = {node: at for node, at in self._failed_at.items() if at > recently}
+        if self._failed_at and not self.nodes:
+            known += self._fallback
         usable = [node for node in known if node not in self._failed_at] or known
         self._turn += 1
         return usable[self._turn % len(usable)]
@@ -155,7 +164,9 @@ class Cluster:
             if isinstance(last, AuthenticationError):
                 last.indefinite = in_doubt or bool(address)
                 raise last from last.__cause__
-            message = f"{request.DESCRIPTOR.name} did not succeed in time: {last or 'no response'}"
+            # If the time ran out during the lookup of the route, the cause is its error.
+            cause = last or ("no response" if address else self.last_error)
+            message = f"{request.DESCRIPTOR.name} did not succeed in time: {cause}"
             raise DeadlineExceededError(
                 message, retriable=True, indefinite=in_doubt or bool(address)
             ) from last
