@@ -41,6 +41,7 @@ def packed(tmp_path_factory):
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("CONTAINERS_CONF", str(store / "containers.conf"))
         patch.setenv("CONTAINERS_STORAGE_CONF", str(store / "storage.conf"))
+        patch.setenv("DISABLE_HC_SYSTEMD", "true")
         patch.setenv("BASE_IMAGE", BASE)
         patch.setenv("DOWNLOADS", str(DOWNLOADS))
         (empty := store / "empty").mkdir()

@@ -28,6 +28,10 @@ CONTAINER = ["podman", "run", "--rm", "--network=none", "--env=DOWNLOADS=/downlo
 CONTAINER += [f"--volume={DOWNLOADS}:/downloads:ro", f"--volume={SMOKE}:/smoke:ro"]
 
 
+START = "exec 3< <(exec ottla dev); dev=$!; trap 'kill $dev; cat <&3' EXIT; grep -q ^ready <&3\n"
+WITHOUT_NODE_1 = f"{START}kill -9 $(cat ottla-data/node-1/pid)\n"
+
+
 def shell(host, folder, script, *path):
     env = f"PATH={':'.join(map(str, path))}:/usr/bin:/bin", f"HOME={folder}"
     return host.run("env", "-i", f"--chdir={folder}", *env, "bash", "-ec", script).stdout
@@ -56,6 +60,9 @@ def test_python(host, tmp_path):
     env = os.environ | {"PATH": f"{Path(sys.executable).resolve().parent}:/usr/bin:/bin"}
     run("bash", "-ec", commands("Python")[0] + "pip install pytest", cwd=tmp_path, env=env)
     assert SURVIVED in shell(host, tmp_path, SMOKE, tmp_path / ".venv/bin")
+    code = 'import ottla; print("offset", ottla.Client().send("numbers", "0").offset)'
+    script = f"{WITHOUT_NODE_1}python -c '{code}'"
+    assert "offset 1000" in shell(host, tmp_path, script, tmp_path / ".venv/bin")
     (tmp_path / "test_it.py").write_text(*manuals.blocks("python-testing", "python"))
     assert "1 passed" in shell(host, tmp_path, "pytest", tmp_path / ".venv/bin")
 
@@ -66,6 +73,11 @@ def test_npm(host, tmp_path):
     modules = tmp_path / "node_modules"
     path = modules / ".bin", Path(shutil.which("node")).parent
     assert SURVIVED in shell(host, tmp_path, SMOKE, *path)
+    (tmp_path / "send.mjs").write_text("""import { Client } from "ottla";
+        const client = new Client();
+        console.log("offset", (await client.send("numbers", "0")).offset);
+        await client.close();""")
+    assert "offset 1000" in shell(host, tmp_path, f"{WITHOUT_NODE_1}node send.mjs", *path)
     (tmp_path / "it.test.mjs").write_text(*manuals.blocks("typescript-testing", "js"))
     assert "# pass 1" in shell(host, tmp_path, "node --test --test-reporter=tap", *path)
 
@@ -127,8 +139,6 @@ def test_all_arm_packages_have_the_same_binary(tmp_path):
 
 
 def test_arm_fails_over_and_x86_opens_its_data(host, tmp_path):
-    start = "exec 3< <(exec ottla dev); dev=$!; grep -q ^ready <&3\n"
-    stop = "kill $dev; cat <&3\n"
     (tmp_path / "target").mkdir()
     (tmp_path / "target/debug").symlink_to(unpack("aarch64", tmp_path))
     # Since Linux 6.7, a user namespace has its own table of interpreters. 0xb7 is ARM64 in ELF.
@@ -136,10 +146,9 @@ def test_arm_fails_over_and_x86_opens_its_data(host, tmp_path):
         mkdir formats && mount -t binfmt_misc none formats
         echo ':arm:M:18:\xb7\x00::{shutil.which("qemu-aarch64")}:' >formats/register
         export QEMU_LD_PREFIX={sysroot("aarch64")}
-        {start}{commands("Try it", "README.md")[0]}
-        kill $!; wait $!
-        {stop}""")
-    (tmp_path / "x86").write_text(f"{start}ottla consume numbers --until end >read\n{stop}")
+        {START}{commands("Try it", "README.md")[0]}
+        kill $!; wait $!""")
+    (tmp_path / "x86").write_text(f"{START}ottla consume numbers --until end >read")
     isolated = "unshare --map-root-user --mount-proc --pid --kill-child bash -eo pipefail"
     assert "\n1000\n" in shell(host, tmp_path, f"{isolated} arm", tmp_path / "target/debug")
     shell(host, tmp_path, f"{isolated} x86", unpack("x86_64", tmp_path))
