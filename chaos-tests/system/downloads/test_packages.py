@@ -101,7 +101,7 @@ def test_tarball_on_the_oldest_glibc(host):
 
 def test_debian_package(host):
     script = commands("Packages")[1] + "test -s /usr/share/doc/ottla/NOTICES\n"
-    script += "cd /var/lib/ottla\nsetpriv --reuid ottla --regid ottla --clear-groups /smoke"
+    script += "cd /var/lib/ottla\nrunuser -u ottla /smoke"
     root = f"{debian_image.image()}:O"
     assert SURVIVED in host.run(*CONTAINER, "--rootfs", root, "bash", "-ec", script).stdout
 
