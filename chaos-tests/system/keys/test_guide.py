@@ -14,7 +14,8 @@ ADDRESS = "localhost:7601"
 
 
 def test_the_second_withdrawal_conflicts(dev, client, tmp_path):
-    script = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/develop/keys.md").read_text(), re.DOTALL)[0]
+    page = (ROOT / "docs/develop/keys.md").read_text()
+    script = re.findall(r"```sh\n(.*?)```", page, re.DOTALL)[0]
     assert ADDRESS in script
     (tmp_path / "ottla").symlink_to(binary())
     env = dev.cli.env | {"PATH": f"{tmp_path}:{os.environ['PATH']}", "HOME": str(tmp_path)}
