@@ -83,7 +83,8 @@ fn advice(error: &ClientError) -> Option<&'static str> {
         None if matches!(error.reason_name(), "CONNECT_FAILED" | "DISCONNECTED" | "NO_ANSWER") => {
             "is the cluster running? --bootstrap (or OTTLA_BOOTSTRAP) must name a gRPC port, such as \
              7401, not the Kafka port. With TLS, pass --tls-ca; if a node rejects a client \
-             certificate, its log says why"
+             certificate, its log says why. Each node must also be reachable at the address that it \
+             advertises"
         }
         None => return None,
         Some(R::UnknownTopic) if error.api().is_some_and(|api| api.metadata.contains_key(NOW)) => {

@@ -263,6 +263,8 @@ impl Dev {
     async fn watch(&mut self) -> anyhow::Result<()> {
         loop {
             let (dead, status) = self.cluster.next_exit().await;
+            // Another process may get this PID. A failure must not stop the other nodes.
+            let _ = std::fs::remove_file(self.cluster.layout.pid_path(&dead.node));
             self.announce_death(&dead, &status)?;
             if self.args.restart {
                 sleep(RESTART_PAUSE).await;
@@ -287,10 +289,17 @@ impl Dev {
             Format::Text => {
                 let config = self.cluster.layout.config_path(&dead.node);
                 diagnose(&format!(
-                    "node {id} (pid {pid}) exited: {status}; restart it with: ottla node \
-                     --config {}",
+                    "node {id} (pid {pid}) exited: {status}; to restart it, restart `ottla dev`, \
+                     or run it separately: ottla node --config {}",
                     config.display()
                 ));
+                let (running, total) = (self.cluster.nodes.len(), self.cluster.plan.nodes.len());
+                if running > 0 && running * 2 <= total {
+                    diagnose(&format!(
+                        "{} of {total} nodes have exited; the cluster needs a majority to work",
+                        total - running
+                    ));
+                }
             }
         }
         Ok(())

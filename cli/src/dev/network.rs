@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 pub(super) struct NetworkArgs {
     /// Accept clients on this address instead of loopback. In a container, use 0.0.0.0. Without
     /// --secure, anyone who can connect has full access.
-    #[arg(long, value_name = "IP", conflicts_with_all = ["any_port", "fixture"])]
+    #[arg(long, value_name = "IP", value_parser = ip, conflicts_with_all = ["any_port", "fixture"])]
     listen: Option<IpAddr>,
 
     /// The host name or address that clients connect to. Default: the address of --listen, or
@@ -23,9 +23,9 @@ pub(super) struct NetworkArgs {
     #[arg(long, value_name = "HOST", requires = "listen", value_parser = host)]
     advertise: Option<String>,
 
-    /// The ports that are published under another number, as in `docker run -p`.
+    /// The ports that are published under another number, as in `docker run -p`. May be repeated.
     #[arg(long, value_name = "OUTSIDE:INSIDE[,…]", requires = "listen")]
-    port_map: Option<PortMap>,
+    port_map: Vec<String>,
 
     /// Wait until this file exists and is not empty, and read --port-map from it. Use it if the
     /// published ports are known only after the container has started.
@@ -44,7 +44,7 @@ impl NetworkArgs {
         });
         let ports = match &self.port_map_file {
             Some(path) => wait_for_map(path).await.with_context(|| path.display().to_string())?,
-            None => self.port_map.clone().unwrap_or_default(),
+            None => self.port_map.join(",").parse().context("--port-map")?,
         };
         Ok(Some(Exposure { ip, host, ports }))
     }
@@ -59,6 +59,10 @@ async fn wait_for_map(path: &Path) -> anyhow::Result<PortMap> {
             _ => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
+}
+
+fn ip(text: &str) -> anyhow::Result<IpAddr> {
+    text.parse().context("expected an IP address without a port, such as 0.0.0.0")
 }
 
 fn host(text: &str) -> anyhow::Result<String> {

@@ -52,10 +52,12 @@ impl FromStr for PortMap {
         let mut map = BTreeMap::new();
         let pairs = text.trim_start_matches('\u{feff}').split([',', '\n']).map(str::trim);
         for pair in pairs.filter(|pair| !pair.is_empty()) {
-            let (outside, inside) = pair
-                .split_once(':')
-                .and_then(|(outside, inside)| port(outside).zip(port(inside)))
-                .with_context(|| format!("expected two ports as OUTSIDE:INSIDE, not `{pair}`"))?;
+            // As in Docker, an address may precede the ports.
+            let mut ports = pair.rsplit(':').map(port);
+            let (inside, outside) =
+                ports.next().flatten().zip(ports.next().flatten()).with_context(|| {
+                    format!("expected two ports as OUTSIDE:INSIDE, not `{pair}`")
+                })?;
             ensure!(map.insert(inside, outside).is_none(), "port {inside} is mapped twice");
         }
         Ok(Self(map))
@@ -75,7 +77,7 @@ mod tests {
     #[test]
     fn only_mapped_ports_change() {
         assert_eq!(advertised("19092:9092").expect("valid"), ["[::1]:7401", "[::1]:19092"]);
-        for map in ["1:7401, 2:9092", "\u{feff}1:7401\r\n2:9092\r\n"] {
+        for map in ["127.0.0.1:1:7401, 2:9092", "\u{feff}1:7401\r\n2:9092\r\n"] {
             assert_eq!(advertised(map).expect("valid"), ["[::1]:1", "[::1]:2"]);
         }
     }

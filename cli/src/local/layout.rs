@@ -175,6 +175,11 @@ impl Layout {
         self.node_dir(node).join("ottla.toml")
     }
 
+    /// The file with the PID of a node.
+    pub fn pid_path(&self, node: &NodePlan) -> PathBuf {
+        self.node_dir(node).join("pid")
+    }
+
     /// The path of a node's log output.
     pub fn log_path(&self, node: &NodePlan) -> PathBuf {
         self.node_dir(node).join("ottla.log")

@@ -74,7 +74,7 @@ impl Process {
         let stdin = child.stdin.take();
         let pid = child.id().context("a process that was just started has an id")?;
         // For whoever wants to kill this node and no other.
-        let pid_path = layout.node_dir(node).join("pid");
+        let pid_path = layout.pid_path(node);
         fs::write(&pid_path, format!("{pid}\n"))
             .with_context(|| format!("cannot write {}", pid_path.display()))?;
         Ok(Self { node: node.clone(), pid, child, stdin, log: log_path, log_start })
