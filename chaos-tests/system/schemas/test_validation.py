@@ -134,3 +134,14 @@ def test_violations_can_be_counted_only(shared: DevCluster, write: Port) -> None
     assert not write(shared, topic, [INVALID["JSON"], PAYLOADS["JSON"], b"{"])
     assert len(shared.cli.records(topic)) == 3
     wait_until("the count of violations", lambda: violations(shared, topic), 2, timeout=30)
+
+
+def test_a_record_with_a_new_schema_is_not_counted(shared: DevCluster) -> None:
+    topics = [uuid.uuid4().hex for _ in range(5)]
+    options = ["--config=schema.value.validation=json", "--config=schema.validation.action=count"]
+    for topic in topics:
+        shared.cli("topic", "create", topic, *options)
+    for topic in topics:
+        Rest(shared).register(f"{topic}-value", SCHEMAS["JSON"], "JSON")
+        assert not over_rest(shared, topic, [PAYLOADS["JSON"], INVALID["JSON"]])
+    wait_until("the counts", lambda: [violations(shared, it) for it in topics], [1] * 5, timeout=30)

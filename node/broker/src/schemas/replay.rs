@@ -43,6 +43,8 @@ pub(crate) struct Registry {
     /// Limit the CPU and memory of decisions. Listings do not wait for slow parsers.
     pub(super) parsers: Arc<Semaphore>,
     pub(super) readers: Arc<Semaphore>,
+    /// Limits the copies of batches that are validated again in the background.
+    pub(super) unconfirmed_bytes: Arc<Semaphore>,
 }
 
 impl Default for Registry {
@@ -54,6 +56,7 @@ impl Default for Registry {
             writer,
             parsers: Semaphore::new(2).into(),
             readers: Semaphore::new(2).into(),
+            unconfirmed_bytes: Semaphore::new(16 << 20).into(),
         }
     }
 }

@@ -10,13 +10,16 @@ use ottla_replication::INVALID_RECORDS;
 use ottla_schemas::{KEY_HEADER, Rule, VALUE_HEADER, Validator};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 /// A write that waits for the registry delays those behind it on its connection.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How outdated the registry may be if violations are only counted.
-const MAX_AGE: Duration = Duration::from_millis(100);
+/// How long a violation that is only counted waits for the registry, in the background.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The memory of a task that waits so, without its batch.
+const TASK_BYTES: usize = 4096;
 
 struct Violations {
     /// Describes the first.
@@ -30,7 +33,7 @@ impl Broker {
     /// with a violation is not rejected here: it gets a condition that fails unless the log knows it,
     /// and is returned with the error for that failure.
     pub(crate) async fn validate(
-        &self,
+        self: &Arc<Self>,
         context: &RequestContext,
         (topic, partition): (&Arc<Topic>, u32),
         batch: ValidBatch,
@@ -48,20 +51,13 @@ impl Broker {
         };
         let only_as_retry = self.replicas.prepare_conditions(&request, partition, deadline).await?;
 
-        let only_counts = topic.config.schema_validation_action == ViolationAction::Count;
+        if topic.config.schema_validation_action == ViolationAction::Count {
+            self.count_once_confirmed(context, topic, &batch, violations, arrived);
+            return Ok((batch, None));
+        }
         if violations.depend_on_registry {
-            let (since, timeout) = match only_counts {
-                true => (arrived.checked_sub(MAX_AGE).unwrap_or(arrived), BACKOFF),
-                false => (arrived, REGISTRY_TIMEOUT),
-            };
-            let snapshot = match self
-                .schemas
-                .current(self, since, deadline.min(Instant::now() + timeout))
-                .await
-            {
-                Err(_) if only_counts => self.schemas.local(self),
-                snapshot => snapshot?,
-            };
+            let deadline = deadline.min(Instant::now() + REGISTRY_TIMEOUT);
+            let snapshot = self.schemas.current(self, arrived, deadline).await?;
             (batch, violations) = match self.find_violations(snapshot, topic, batch).await? {
                 (batch, None) => return Ok((batch, None)),
                 (batch, Some(violations)) => (batch, violations),
@@ -69,18 +65,47 @@ impl Broker {
         }
         self.count_violations(topic, violations.records);
         let error = violations.error;
-        if only_counts {
-            context.record_error(&ApiError {
-                message: format!("counted, not rejected: {}", error.message),
-                ..error
-            });
-            return Ok((batch, None));
-        }
         if batch.header().producer().is_none() {
             return Err(error);
         }
         batch.set_conditions(only_as_retry);
         Ok((batch, Some(error.into())))
+    }
+
+    /// This node may not have read a new schema yet. The write does not wait for it, but the count does.
+    fn count_once_confirmed(
+        self: &Arc<Self>,
+        context: &RequestContext,
+        topic: &Arc<Topic>,
+        batch: &ValidBatch,
+        violations: Violations,
+        arrived: Instant,
+    ) {
+        let bytes = u32::try_from(batch.len() + TASK_BYTES).unwrap_or(u32::MAX);
+        let memory = Arc::clone(&self.schemas.unconfirmed_bytes).try_acquire_many_owned(bytes);
+        let (true, Ok(memory)) = (violations.depend_on_registry, memory) else {
+            return self.count_accepted(context, topic, violations);
+        };
+        let (broker, context, topic, batch) =
+            (Arc::clone(self), context.clone(), Arc::clone(topic), batch.clone());
+        tokio::spawn(async move {
+            // Lets a stream of such batches share their reads of the registry.
+            sleep(BACKOFF).await;
+            let snapshot = broker.schemas.current(&broker, arrived, arrived + COUNT_TIMEOUT).await;
+            let snapshot = snapshot.unwrap_or_else(|_| broker.schemas.local(&broker));
+            if let Ok((_, Some(violations))) = broker.find_violations(snapshot, &topic, batch).await
+            {
+                broker.count_accepted(&context, &topic, violations);
+            }
+            drop(memory);
+        });
+    }
+
+    fn count_accepted(&self, context: &RequestContext, topic: &Topic, violations: Violations) {
+        let Violations { error, records, .. } = violations;
+        let message = format!("counted, not rejected: {}", error.message);
+        context.record_error(&ApiError { message, ..error });
+        self.count_violations(topic, records);
     }
 
     async fn find_violations(
