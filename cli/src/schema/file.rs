@@ -72,7 +72,7 @@ pub(super) async fn register(args: &Args) -> anyhow::Result<()> {
     let stored: Value = built_in(&connection.client().await?).call("POST", &path, &body)?;
     let (version, id) = (&stored["version"], &stored["id"]);
     let as_text =
-        || format!("{} has the schema as version {version}, with id {id}", printable(subject));
+        || format!("the schema is version {version} of {}, with id {id}", printable(subject));
     Ok(connection
         .format
         .print(as_text, || json!({ "subject": subject, "version": version, "id": id }))?)
