@@ -72,6 +72,8 @@ def convert(page: Path, pages: list[Path]) -> str:
         return f"]({relative(uri(path))}"
 
     text = LINK.sub(replace, markdown(page)).replace("<!-- API links -->", API_LINKS)
+    # The generator does not recognize a code block with rustdoc's attributes.
+    text = re.sub(r"(?m)^```rust,.*", "```rust", text)
     if "```mermaid" in text:
         # The theme would load it from another host.
         text += f'\n<script src="{relative("assets/mermaid.js")}"></script>\n'
