@@ -106,6 +106,14 @@ fn cargo_run_and_cargo_test_enable_the_same_features() {
     assert!(run.len() > 100, "{run:?}");
     assert_none(
         run.difference(&test)
-            .map(|it| format!("tests enable more features of {it}: add them to cli/Cargo.toml")),
+            .map(|it| format!("tests enable more features of {it}: add them to chaos-tests/features")),
     );
+}
+
+#[test]
+fn shipped_binaries_cannot_pause_the_clock() {
+    let has_test_util = |selection| {
+        cargo(&["tree", selection, "--edges=no-dev", "--format={f}"]).contains("test-util")
+    };
+    assert!(has_test_util("--workspace") && !has_test_util("--package=ottla"));
 }

@@ -182,7 +182,8 @@ pub(crate) const DEPENDENCIES: Table = &[
             "schemas",
         ],
     ),
-    ("cli/backup", &["client", "commitlog", "host", "proto"]),
+    ("chaos-tests/features", &[]),
+("cli/backup", &["client", "commitlog", "host", "proto"]),
     (
         "cli",
         &[
