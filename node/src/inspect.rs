@@ -8,7 +8,7 @@ pub use ottla_commitlog::format::{
 pub use ottla_commitlog::inspect::{
     AbortedEntry, BeingWritten, FileKind, Item, JournaledVfs, Owner, Problem, Severity, Shown,
     Target, TargetError, Verification, dump_file, dump_log, logs, verify, verify_data_dir,
-    verify_segment,
+    verify_file,
 };
 
 use ottla_metadata::records::MirrorSource;

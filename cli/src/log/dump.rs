@@ -17,7 +17,8 @@ use std::path::{Path, PathBuf};
 /// directory (all its segments), a node's data directory (all its logs), or a parent of several
 /// such directories. Nothing is locked or modified, so the node may be running. Corrupt data is
 /// reported, and the dump resumes after it or at the next segment. Mirror credentials, push secrets
-/// and password hashes are hidden.
+/// and password hashes are hidden. A `set-aside` directory is printed only if PATH names it or one of
+/// its entries.
 ///
 /// Exits with 0 on success, 1 if corruption was found, or 2 if the files cannot be read.
 #[derive(clap::Args)]
@@ -76,18 +77,11 @@ pub(crate) struct Args {
 /// Returns false if any damage was found.
 pub(super) fn run(args: &Args) -> anyhow::Result<bool> {
     let mut dump = Dump { out: super::out(), args, left: None, bad: false };
-    for target in Target::at(&args.path)? {
-        let vfs = &super::with_journal(target.path());
-        match &target {
-            Target::File(path, kind) => dump.file(vfs, path, *kind)?,
-            Target::Log(dir) => dump.log(vfs, dir)?,
-            Target::DataDir(dir) => {
-                for log in logs(dir)? {
-                    dump.log(vfs, &log)?;
-                }
-            }
-        }
-    }
+    super::for_each_target(&args.path, |vfs, target| match target {
+        Target::File(path, kind) => dump.file(vfs, path, *kind),
+        Target::Log(dir) => dump.log(vfs, dir),
+        Target::DataDir(dir) => logs(dir)?.iter().try_for_each(|log| dump.log(vfs, log)),
+    })?;
     dump.out.flush()?;
     Ok(!dump.bad)
 }

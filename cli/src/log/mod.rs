@@ -9,7 +9,7 @@ mod verify;
 use clap::Subcommand;
 use ottla_cli::failure;
 use ottla_cli::output::Format;
-use ottla_node::inspect::{JournaledVfs, Owner};
+use ottla_node::inspect::{JournaledVfs, Owner, Target};
 use std::io::{self, BufWriter, StdoutLock};
 use std::process::ExitCode;
 
@@ -55,6 +55,28 @@ pub(crate) fn run(command: Command) -> ExitCode {
 
 fn out() -> BufWriter<StdoutLock<'static>> {
     BufWriter::with_capacity(OUTPUT_BUFFER_BYTES, io::stdout().lock())
+}
+
+/// Inspects each target at `path`.
+fn for_each_target(
+    path: &std::path::Path,
+    mut inspect: impl FnMut(&JournaledVfs, &Target) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    // Logs in one directory share a journal, which is too large to read for each of them.
+    let mut shared = None;
+    for target in Target::at(path)? {
+        let result = match &target {
+            Target::DataDir(dir) => inspect(&with_journal(dir), &target),
+            _ => inspect(shared.get_or_insert_with(|| with_journal(target.path())), &target),
+        };
+        // A running node may delete or restore a log at any time.
+        if result.is_err() && matches!(target.path().try_exists(), Ok(false)) {
+            eprintln!("warning: {} was removed while it was read", target.path().display());
+        } else {
+            result?;
+        }
+    }
+    Ok(())
 }
 
 /// An unreadable journal must not hide the segments.

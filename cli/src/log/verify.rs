@@ -5,7 +5,7 @@ use ottla_cli::output::{Format, count};
 use ottla_cli::progress::{Progress, Unit, output_is_elsewhere};
 use ottla_node::inspect::{
     self, FileKind, JournaledVfs, Owner, Problem, Severity, Target, Verification, verify_data_dir,
-    verify_segment,
+    verify_file,
 };
 use serde_json::{Value, json};
 use std::io::Write;
@@ -15,7 +15,8 @@ use std::path::{Path, PathBuf};
 ///
 /// PATH is a segment file, a log directory, a node's data directory (all its logs and state files),
 /// or a parent of several such directories, such as the one `ottla dev` creates. Nothing is locked
-/// or modified, so the node may be running.
+/// or modified, so the node may be running. A `set-aside` directory is verified only if PATH names it
+/// or one of its entries.
 ///
 /// Each problem has a severity: `damage` (records are unreadable or cannot be trusted), `torn` (an
 /// incomplete log tail left by an unclean shutdown), `derived` (data that is rebuilt from the
@@ -52,9 +53,7 @@ pub(super) fn run(args: &Args) -> anyhow::Result<bool> {
     let totals = Totals::default();
     let (out, format) = (super::out(), args.format);
     let mut report = Report { out, format, totals, progress, names_clean: true };
-    for target in Target::at(&args.path)? {
-        report.target(&target)?;
-    }
+    super::for_each_target(&args.path, |vfs, target| report.target(vfs, target))?;
     report.finish()
 }
 
@@ -102,8 +101,7 @@ struct Report<W> {
 }
 
 impl<W: Write> Report<W> {
-    fn target(&mut self, target: &Target) -> anyhow::Result<()> {
-        let vfs = &super::with_journal(target.path());
+    fn target(&mut self, vfs: &JournaledVfs, target: &Target) -> anyhow::Result<()> {
         match target {
             Target::File(path, kind) => self.file(vfs, path, *kind),
             Target::Log(dir) => self.log(vfs, dir, Owner::of_log(dir)),
@@ -118,7 +116,7 @@ impl<W: Write> Report<W> {
                 path.display()
             );
         };
-        let found = verify_segment(vfs, dir, base, Owner::of_log(dir))?;
+        let found = verify_file(vfs, path, base, Owner::of_log(dir))?;
         self.show(path, Owner::of_log(dir), &found)
     }
 

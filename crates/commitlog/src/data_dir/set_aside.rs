@@ -7,7 +7,7 @@ use std::fmt::Display;
 use std::io::{self, ErrorKind::NotFound};
 use std::path::{Path, PathBuf};
 
-const SET_ASIDE: &str = "set-aside";
+pub(crate) const SET_ASIDE: &str = "set-aside";
 
 /// The kind of a whole log. Only these entries return to service.
 pub const LOG: &str = "log";
@@ -44,12 +44,7 @@ fn names(vfs: &dyn Vfs, dir: &Path) -> io::Result<Vec<String>> {
 /// # Errors
 /// The system's error.
 pub fn entries(vfs: &dyn Vfs, data_dir: &Path) -> io::Result<Vec<Entry>> {
-    let parse = |name: &String| {
-        let (partition, rest) = name.split_once('.')?;
-        let (at_ms, kind) = rest.split_once('.')?;
-        let (at_ms, partition) = (at_ms.parse().ok()?, partition_of(partition)?);
-        Some(Entry { at_ms, partition, kind: kind.to_owned(), data_dir: data_dir.to_owned() })
-    };
+    let parse = |name: &String| Entry::parse(data_dir, name);
     let mut found: Vec<_> =
         names(vfs, &data_dir.join(SET_ASIDE))?.iter().filter_map(parse).collect();
     found.sort_unstable();
@@ -65,6 +60,13 @@ pub fn logs_in_service(vfs: &dyn Vfs, data_dir: &Path) -> io::Result<Vec<Partiti
 }
 
 impl Entry {
+    pub(crate) fn parse(data_dir: &Path, name: &str) -> Option<Self> {
+        let (partition, rest) = name.split_once('.')?;
+        let (at_ms, kind) = rest.split_once('.')?;
+        let (at_ms, partition) = (at_ms.parse().ok()?, partition_of(partition)?);
+        Some(Self { at_ms, partition, kind: kind.to_owned(), data_dir: data_dir.to_owned() })
+    }
+
     #[must_use]
     pub fn path(&self) -> PathBuf {
         entry_path(&self.data_dir, self.partition, self.at_ms, &self.kind)

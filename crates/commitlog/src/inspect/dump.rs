@@ -63,7 +63,7 @@ pub fn dump_file<E: From<LogError>>(
         FileKind::Segment(base) => {
             let mut scan = Scan::new(path, &*file, bytes);
             seek(vfs, path, base, range.start, &mut scan)?;
-            batches(&mut scan, range, show)
+            batches(&mut scan, base, range, show)
         }
         FileKind::OffsetIndex(base) => entries(vfs, path, show, |position, entry| {
             let (relative, at) = offset_entry(entry);
@@ -110,6 +110,7 @@ fn seek(
 
 fn batches<E: From<LogError>>(
     scan: &mut Scan<'_>,
+    base: Offset,
     range: &Range<Offset>,
     show: &mut impl FnMut(Item<'_>) -> Shown<E>,
 ) -> Shown<E> {
@@ -127,7 +128,8 @@ fn batches<E: From<LogError>>(
                 Item::Batch { position, header, bytes }
             }
             Ok(Some(Found::Bad { header, position, torn, reason })) => {
-                Item::Bad { position, reason, header, torn }
+                let has_more = header.is_none() && scan.skip_damage(position, base);
+                Item::Bad { position, reason, header, torn: torn && !has_more }
             }
             Err(LogError::Io { source, .. }) => {
                 let reason = format!("cannot be read: {source}");

@@ -2,6 +2,7 @@
 
 use super::files::{FileKind, segments};
 use super::indexes::Indexes;
+use super::origin::Origin;
 use super::problem::{Problems, Severity};
 use super::scan::{Found, Scan, check_records};
 use crate::format::BatchHeader;
@@ -22,6 +23,8 @@ const CUT: &str = "an unclean start truncates the log here, unless it can keep l
 const READS_FAIL: &str = "reads at this position fail; startup does not check it";
 const ONLY_CHECKED: &str = "reads of it fail until it is repaired; if no intact batch follows, a start may truncate the log here";
 const REBUILT: &str = "rebuilt from the batches at the next start";
+const SET_ASIDE: &str =
+    "set-aside files are not repaired; `ottla log dump` reads the intact batches";
 const SPARE: &str = "used only if newer ones are unusable; deleted with its segment";
 
 /// One pass over a log.
@@ -29,6 +32,7 @@ pub(super) struct Look<'a> {
     vfs: &'a dyn Vfs,
     dir: &'a Path,
     owner: Owner,
+    origin: Origin,
     found: Verification,
     problems: Problems,
     epochs: Epochs,
@@ -45,6 +49,7 @@ impl<'a> Look<'a> {
             vfs,
             dir,
             owner,
+            origin: Origin::of(dir),
             found: Verification::default(),
             problems: Problems::default(),
             epochs: Epochs::default(),
@@ -72,8 +77,10 @@ impl<'a> Look<'a> {
             let next_base = bases.get(index + 1).copied();
             self.segment(self.dir.join(segments[base]), *base, next_base)?;
         }
-        self.check_start(recorded, &bases);
-        self.check_epochs();
+        if self.origin.is_whole_log() {
+            self.check_start(recorded, &bases);
+            self.check_epochs();
+        }
         self.check_hints();
         for name in names.iter().filter(|it| FileKind::of(it) == FileKind::KeyIndex) {
             match verify_run(self.vfs, self.dir, name, self.owner == Owner::Running) {
@@ -87,8 +94,7 @@ impl<'a> Look<'a> {
                 result => result?,
             }
         }
-        self.found.problems = self.problems.0;
-        Ok(self.found)
+        Ok(self.finish())
     }
 
     /// Checks one segment alone.
@@ -101,8 +107,24 @@ impl<'a> Look<'a> {
         self.segment(log_path(self.dir, base), base, next_base)?;
         let end = self.batches_end.unwrap_or(base);
         (self.found.start, self.found.end) = (base.max(self.found.start.min(end)), end);
-        self.found.problems = self.problems.0;
-        Ok(self.found)
+        Ok(self.finish())
+    }
+
+    /// Checks a copy of a segment that is unrelated to the other files in its directory.
+    pub(super) fn copy_at(mut self, path: &Path, base: Offset) -> Result<Verification, LogError> {
+        self.origin = Origin::Copies;
+        (self.found.start, self.found.end) = (base, base);
+        self.segment(path.to_owned(), base, None)?;
+        Ok(self.finish())
+    }
+
+    fn finish(mut self) -> Verification {
+        if self.origin != Origin::InService {
+            for problem in &mut self.problems.0 {
+                problem.outcome = SET_ASIDE;
+            }
+        }
+        Verification { problems: self.problems.0, ..self.found }
     }
 
     /// Every name, and the base offsets of the segments, in order.
@@ -192,16 +214,19 @@ impl<'a> Look<'a> {
                 self.problems.add(&path, 0, Severity::Leftover, reason, outcome);
             }
         }
-        self.follows(&path, 0, base, next_base);
+        let is_whole_log = self.origin.is_whole_log();
+        if is_whole_log {
+            self.follows(&path, 0, base, next_base);
+        }
         self.next = Some(base);
         // A swap file has no indexes.
-        let finished = next_base.is_some() && path == log_path(self.dir, base);
+        let finished = is_whole_log && next_base.is_some() && path == log_path(self.dir, base);
         let mut indexes = Indexes::open(self.vfs, &path, base, finished, &mut self.problems);
         self.walk(Segment { path: &path, file: &*file, size, base, next_base }, &mut indexes)
     }
 
     fn walk(&mut self, segment: Segment<'_>, indexes: &mut Indexes) -> Result<(), LogError> {
-        let Segment { path, file, size, next_base, .. } = segment;
+        let Segment { path, file, size, base, next_base } = segment;
         let mut scan = Scan::new(path, file, size);
         loop {
             match scan.next() {
@@ -215,11 +240,13 @@ impl<'a> Look<'a> {
                 }
                 Ok(Some(Found::Bad { header, position, torn, reason })) => {
                     indexes.skip(position);
-                    let goes_on = header.is_some() || resume(&mut scan, indexes)?;
-                    let tail = !goes_on || scan.at_end();
+                    let has_resumed = header.is_some()
+                        || resume(&mut scan, indexes)?
+                        || (self.origin != Origin::InService && scan.skip_damage(position, base));
+                    let tail = !has_resumed || scan.at_end();
                     self.bad(&segment, position, reason, tail, torn);
                     self.next = header.map(|header| header.next_offset());
-                    if !goes_on {
+                    if !has_resumed {
                         return Ok(());
                     }
                 }
@@ -248,12 +275,17 @@ impl<'a> Look<'a> {
         torn: bool,
     ) {
         let last = segment.next_base.is_none();
+        let is_in_service = self.origin == Origin::InService;
         match self.owner {
+            // Nothing appends to set-aside files, so the node's state does not matter.
+            _ if !is_in_service && last && tail && torn => {
+                self.problems.add(segment.path, position, Severity::Torn, reason, SET_ASIDE);
+            }
             Owner::Running if last && tail && torn => {
                 let (path, bytes) = (segment.path.to_owned(), segment.size - position);
                 self.found.being_written = Some(BeingWritten { path, position, bytes });
             }
-            Owner::Unknown if last && tail => {
+            Owner::Unknown if is_in_service && last && tail => {
                 self.problems.add(segment.path, position, Severity::Torn, reason, CUT);
             }
             _ => self.damage(segment.path, position, reason, segment.next_base),

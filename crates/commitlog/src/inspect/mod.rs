@@ -14,6 +14,7 @@ mod indexes;
 mod item;
 mod journaled;
 mod look;
+mod origin;
 mod problem;
 mod scan;
 mod target;
@@ -29,7 +30,7 @@ pub use journaled::JournaledVfs;
 pub use problem::{MAX_PROBLEMS, Problem, Severity};
 pub use target::{Target, TargetError, logs};
 pub use verification::{BeingWritten, Owner, Verification};
-pub use verify::{verify, verify_segment};
+pub use verify::{verify, verify_file, verify_segment};
 
 #[cfg(test)]
 mod tests;

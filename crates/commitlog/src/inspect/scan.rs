@@ -5,6 +5,8 @@ use crate::LogError;
 use crate::format::{
     BatchHeader, FormatError, HEADER_LEN, check_batch, decode_marker, decode_records,
 };
+use crate::log::holes::Probe;
+use crate::log::segment::Cursor;
 use crate::log::walk::{SCAN_CHUNK_BYTES, Walker};
 use crate::vfs::VfsFile;
 use bytes::Bytes;
@@ -61,6 +63,19 @@ impl<'a> Scan<'a> {
             self.over = false;
         }
         Ok(good)
+    }
+
+    /// Continues at the first intact batch after the damage at `position`, without using an index.
+    /// Returns whether there is one. `base` is the segment's base offset.
+    pub(super) fn skip_damage(&mut self, position: u64, base: Offset) -> bool {
+        let probe = Probe { path: self.path, file: self.file, base };
+        // A read error only ends the search, because the caller already reports this position.
+        let Ok(Some(next)) = probe.next_intact(Cursor { position, offset: base }, self.end) else {
+            return false;
+        };
+        self.walker = Walker::new(self.path, self.file, next.position, self.end, SCAN_CHUNK_BYTES);
+        self.over = false;
+        true
     }
 
     /// The next item; `None` at the end. An error is one of the disk.

@@ -2,8 +2,10 @@
 //! several), and whether a process uses it.
 
 use super::files::FileKind;
+use super::origin::{Origin, copied_segment};
 use crate::checkpoint;
 use crate::data_dir::partition_of;
+use crate::data_dir::set_aside::SET_ASIDE;
 use crate::inspect::verification::Owner;
 use crate::vfs::RealVfs;
 use std::fs::{self, File, TryLockError};
@@ -46,13 +48,14 @@ fn io(path: &Path) -> impl FnOnce(io::Error) -> TargetError {
 impl Target {
     /// What `path` refers to. Several results for a directory that contains logs, data
     /// directories, or directories with a data directory called `data`, as those of `ottla dev`.
+    /// A `set-aside` directory may have none.
     ///
     /// # Errors
     /// It does not exist, cannot be read, or is something else.
     pub fn at(path: &Path) -> Result<Vec<Self>, TargetError> {
         let path = path.canonicalize().map_err(io(path))?;
         if path.is_file() {
-            return match kind_of(&path) {
+            return match copied_segment(&path).map_or_else(|| kind_of(&path), FileKind::Segment) {
                 FileKind::Unknown => Err(TargetError::Unknown { path }),
                 kind => Ok(vec![Self::File(path, kind)]),
             };
@@ -61,8 +64,15 @@ impl Target {
             return Ok(vec![target]);
         }
         let mut found = Vec::new();
-        for dir in subdirs(&path).map_err(io(&path))? {
-            let dir = Some(dir.join("data")).filter(|data| is_data_dir(data)).unwrap_or(dir);
+        for child in children(&path).map_err(io(&path))? {
+            if let Some(base) = copied_segment(&child) {
+                found.push(Self::File(child, FileKind::Segment(base)));
+                continue;
+            }
+            if !child.is_dir() || Origin::of(&child) == Origin::Removing {
+                continue;
+            }
+            let dir = Some(child.join("data")).filter(|data| is_data_dir(data)).unwrap_or(child);
             let is_partition = dir
                 .file_name()
                 .and_then(|name| partition_of(name.to_str()?.split('.').next()?))
@@ -71,7 +81,11 @@ impl Target {
                 found.extend(Self::of_dir(&dir)?);
             }
         }
-        if found.is_empty() { Err(TargetError::Unknown { path }) } else { Ok(found) }
+        if found.is_empty() && !path.ends_with(SET_ASIDE) {
+            Err(TargetError::Unknown { path })
+        } else {
+            Ok(found)
+        }
     }
 
     /// Its file or directory.
@@ -84,6 +98,10 @@ impl Target {
     fn of_dir(path: &Path) -> Result<Option<Self>, TargetError> {
         if is_data_dir(path) {
             return Ok(Some(Self::DataDir(path.to_owned())));
+        }
+        // The entry of a partition without records is an empty directory.
+        if Origin::of(path) != Origin::InService {
+            return Ok(Some(Self::Log(path.to_owned())));
         }
         for entry in fs::read_dir(path).map_err(io(path))? {
             let kind = kind_of(&entry.map_err(io(path))?.path());
@@ -103,13 +121,10 @@ pub(super) fn is_data_dir(path: &Path) -> bool {
     path.join(META).is_file() || path.join(PARTITIONS).is_dir()
 }
 
-fn subdirs(dir: &Path) -> io::Result<Vec<PathBuf>> {
+fn children(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(dir)? {
-        let path = entry?.path();
-        if path.is_dir() {
-            found.push(path);
-        }
+        found.push(entry?.path());
     }
     found.sort_unstable();
     Ok(found)
@@ -128,8 +143,8 @@ pub fn logs(data_dir: &Path) -> Result<Vec<PathBuf>, TargetError> {
     }
     let partitions = data_dir.join(PARTITIONS);
     if partitions.is_dir() {
-        let dirs = subdirs(&partitions).map_err(io(&partitions))?;
-        found.extend(dirs.into_iter().filter(|dir| dir.extension().is_none()));
+        let dirs = children(&partitions).map_err(io(&partitions))?;
+        found.extend(dirs.into_iter().filter(|dir| dir.is_dir() && dir.extension().is_none()));
     }
     Ok(found)
 }

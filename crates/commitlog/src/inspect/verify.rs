@@ -3,7 +3,7 @@
 //! Not its job: the pass itself (`look`).
 
 use super::look::Look;
-
+use super::origin::copied_segment;
 use crate::inspect::verification::{Owner, Verification};
 use crate::vfs::Vfs;
 use crate::{Log, LogError};
@@ -50,6 +50,23 @@ pub fn verify_segment(
     owner: Owner,
 ) -> Result<Verification, LogError> {
     verify_some(vfs, dir, owner, Some(base))
+}
+
+/// [`verify_segment`] by path, which may also be that of a set-aside metadata segment.
+///
+/// # Errors
+/// As [`verify_segment`].
+pub fn verify_file(
+    vfs: &dyn Vfs,
+    path: &Path,
+    base: Offset,
+    owner: Owner,
+) -> Result<Verification, LogError> {
+    let dir = path.parent().unwrap_or(path);
+    if copied_segment(path).is_some() {
+        return Look::new(vfs, dir, owner).copy_at(path, base);
+    }
+    verify_segment(vfs, dir, base, owner)
 }
 
 fn verify_some(

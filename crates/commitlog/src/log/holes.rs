@@ -5,9 +5,10 @@ use super::walk::SCAN_CHUNK_BYTES;
 use super::{Log, Slot};
 use crate::LogError;
 use crate::format::{BatchHeader, HEADER_LEN, check_batch};
-use crate::vfs::VfsFile as _;
+use crate::vfs::VfsFile;
 use bytes::Bytes;
 use ottla_proto::{MAX_BATCH_BYTES, Offset};
+use std::path::Path;
 
 /// The size of a batch with a transaction marker.
 const MARKER_BYTES: usize = 78;
@@ -29,11 +30,24 @@ pub enum Salvaged {
 }
 
 impl Segment {
+    pub(super) fn probe(&self) -> Probe<'_> {
+        Probe { path: &self.path, file: &self.file, base: self.base }
+    }
+}
+
+/// Looks for batches at arbitrary positions of a segment file.
+pub(crate) struct Probe<'a> {
+    pub(crate) path: &'a Path,
+    pub(crate) file: &'a dyn VfsFile,
+    pub(crate) base: Offset,
+}
+
+impl Probe<'_> {
     fn bytes_at(&self, position: u64, len: usize, size: u64) -> Result<Vec<u8>, LogError> {
         let (mut bytes, len) = (Vec::new(), len.min(size.saturating_sub(position) as usize));
         self.file
             .read_at(position, len, &mut bytes)
-            .map_err(|error| LogError::io("read", &self.path, error))?;
+            .map_err(|error| LogError::io("read", self.path, error))?;
         Ok(bytes)
     }
 
@@ -60,14 +74,14 @@ impl Segment {
     ///
     /// A record's value may look like a batch, and no CRC covers a base offset. So the damaged header or
     /// the bytes that follow must confirm a candidate.
-    pub(super) fn next_intact(
+    pub(crate) fn next_intact(
         &self,
         damaged: Cursor,
         size: u64,
     ) -> Result<Option<Cursor>, LogError> {
         let announced = self.header_at(damaged.position, size)?.map(|header| Cursor {
             position: damaged.position + header.total_len() as u64,
-            offset: damaged.offset + u64::from(header.last_offset_delta) + 1,
+            offset: damaged.offset.saturating_add(u64::from(header.last_offset_delta) + 1),
         });
         if let Some(next) = announced
             && self
@@ -76,7 +90,7 @@ impl Segment {
         {
             return Ok(announced);
         }
-        let offsets = damaged.offset + 1..=self.base + i32::MAX as u64;
+        let offsets = damaged.offset.saturating_add(1)..=self.base.saturating_add(i32::MAX as u64);
         for start in (damaged.position + HEADER_LEN as u64..size).step_by(SCAN_CHUNK_BYTES) {
             let chunk = self.bytes_at(start, SCAN_CHUNK_BYTES + HEADER_LEN - 1, size)?;
             for (position, window) in (start..).zip(chunk.windows(HEADER_LEN)) {
@@ -121,7 +135,11 @@ impl Log {
             next.filter(|at| at.offset <= from || (1..max_bytes).contains(&batches.len()))
         {
             let Some((header, bytes)) = self.expected_batch(&slot, at, start)? else {
-                next = if batches.is_empty() { segment.next_intact(at, slot.size)? } else { None };
+                next = if batches.is_empty() {
+                    segment.probe().next_intact(at, slot.size)?
+                } else {
+                    None
+                };
                 continue;
             };
             *segment.salvaged.lock() = Some((generation, at));
@@ -146,16 +164,16 @@ impl Log {
         let position = match last.filter(|(_, at)| at.offset < offset) {
             None if offset == segment.base => 0,
             Some((_, at))
-                if let Some(header) = segment.header_at(at.position, slot.size)?
+                if let Some(header) = segment.probe().header_at(at.position, slot.size)?
                     && header.next_offset() == offset =>
             {
                 at.position + header.total_len() as u64
             }
             _ => return Ok(false),
         };
-        let next = segment.next_intact(Cursor { position, offset }, slot.size)?;
+        let next = segment.probe().next_intact(Cursor { position, offset }, slot.size)?;
         let len = next.map_or(slot.size, |it| it.position).saturating_sub(position);
-        let header = segment.bytes_at(position, HEADER_LEN, slot.size)?;
+        let header = segment.probe().bytes_at(position, HEADER_LEN, slot.size)?;
         let has =
             |at: usize, value: u64| header.get(at..at + 4) == Some(&(value as u32).to_be_bytes());
         // One flipped bit leaves either field intact.
@@ -176,12 +194,12 @@ impl Log {
                 && self.confirms_epoch(header)
         };
         if let Some(found) =
-            slot.segment.intact_at(at.position, slot.size)?.filter(|(it, _)| fits(it))
+            slot.segment.probe().intact_at(at.position, slot.size)?.filter(|(it, _)| fits(it))
         {
             return Ok(Some(found));
         }
         // A lost marker would cost its whole transaction. It is short enough for its CRC to correct a bit.
-        let stored = slot.segment.bytes_at(at.position, MARKER_BYTES, slot.size)?;
+        let stored = slot.segment.probe().bytes_at(at.position, MARKER_BYTES, slot.size)?;
         Ok((0..8 * stored.len()).find_map(|bit| {
             let mut bytes = stored.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);

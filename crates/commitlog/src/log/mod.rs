@@ -39,7 +39,7 @@ mod compact;
 pub(crate) mod epochs;
 mod evidence;
 mod held;
-mod holes;
+pub(crate) mod holes;
 mod index;
 pub(crate) mod journal;
 pub(crate) mod keys;

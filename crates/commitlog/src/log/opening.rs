@@ -271,9 +271,10 @@ impl<'a> Opening<'a> {
                             tracing::error!(%path, position, "some leader epochs could not be recovered");
                             // The previous batch may have a wrong length or count.
                             let damaged = segment
+                                .probe()
                                 .intact_at(previous.position, *size)?
                                 .map_or(previous, |_| next);
-                            from = segment.next_intact(damaged, *size)?;
+                            from = segment.probe().next_intact(damaged, *size)?;
                             break;
                         }
                         Err(error) => return Err(error),

@@ -99,7 +99,8 @@ fn scan_past_holes(
         if recorded.epoch_of(header.base_offset).is_none_or(|it| it >= header.leader_epoch) {
             return Ok(false);
         }
-        let next = slot.segment.header_at(position + header.total_len() as u64, slot.size)?;
+        let next =
+            slot.segment.probe().header_at(position + header.total_len() as u64, slot.size)?;
         Ok(expected.rules_out(header.leader_epoch)
             || next.is_some_and(|it| it.leader_epoch < header.leader_epoch))
     };
@@ -119,7 +120,9 @@ fn scan_past_holes(
             return Ok(stop);
         }
         let damaged = Cursor { position: stop.good_bytes, offset: stop.next };
-        let Some(next) = slot.segment.next_intact(damaged, slot.size)? else { return Ok(stop) };
+        let Some(next) = slot.segment.probe().next_intact(damaged, slot.size)? else {
+            return Ok(stop);
+        };
         evidence::create(vfs, dir, evidence::PRODUCERS_LOST_FILE)?;
         opening
             .recovery

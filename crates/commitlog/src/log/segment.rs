@@ -35,9 +35,9 @@ pub(super) struct Segment {
 
 /// A byte of a segment, and the offset with which a batch must start there.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Cursor {
-    pub(super) position: u64,
-    pub(super) offset: Offset,
+pub(crate) struct Cursor {
+    pub(crate) position: u64,
+    pub(crate) offset: Offset,
 }
 
 /// The result of a walk that notes index entries.
