@@ -74,6 +74,7 @@ impl<'a> Lexer<'a> {
             ensure!(word.len() <= MAX_NAME_BYTES, "a name exceeds {MAX_NAME_BYTES} bytes");
             self.accept(self.token);
         }
+        ensure!(!word.contains(".."), "the name '{word}' has consecutive dots");
         Ok(word)
     }
 

@@ -128,7 +128,11 @@ fn assignments(entries: Vec<(String, Value)>) -> impl Iterator<Item = Setting> {
 fn normalize_value(value: Value) -> Value {
     match value {
         Value::Word(word) if is_number(&word) => {
-            let float = || Some(word.trim_end_matches(['f', 'F']).parse::<f64>().ok()?.to_string());
+            let float = || {
+                let text = word.trim_end_matches(['f', 'F']).parse::<f64>().ok()?.to_string();
+                // `-0` would be read as an integer, and lose its sign.
+                Some(if text == "-0" { text + ".0" } else { text })
+            };
             Value::Word(integer(&word).map(|it| it.to_string()).or_else(float).unwrap_or(word))
         }
         Value::List(items) => Value::List(items.into_iter().map(normalize_value).collect()),

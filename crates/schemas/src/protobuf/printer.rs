@@ -222,7 +222,9 @@ fn ranges(ranges: &[Range]) -> String {
     let items = ranges.iter().map(|range| match range {
         Range::Name(name) => quote(name.as_bytes()),
         Range::Numbers(only, None) => only.to_string(),
-        Range::Numbers(start, Some(MAX_FIELD_NUMBER | i32::MAX)) => format!("{start} to max"),
+        Range::Numbers(start, Some(end @ (MAX_FIELD_NUMBER | i32::MAX))) if start <= end => {
+            format!("{start} to max")
+        }
         Range::Numbers(start, Some(end)) => format!("{start} to {end}"),
     });
     items.collect::<Vec<_>>().join(", ")
