@@ -6,6 +6,8 @@
 mod core;
 mod execute;
 mod files;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzz;
 mod measure;
 mod prepare;
 mod read;

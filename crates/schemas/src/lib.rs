@@ -7,6 +7,8 @@ mod copy;
 mod decoder;
 mod encoder;
 mod frame;
+#[cfg(any(test, feature = "fuzzing"))]
+pub mod fuzz;
 mod json;
 mod json_schema;
 mod lru;

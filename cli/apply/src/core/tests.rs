@@ -1,52 +1,9 @@
-use super::declarations::Declarations;
-use super::documents::{Documents, Scope};
-use super::plan::{Extent, Plan};
+use super::plan::Extent;
 use super::state::State;
 use super::topics::amount;
+use crate::fuzz::{declarations, plan, state};
 use ottla_proto::v1;
 use proptest::prelude::*;
-
-/// Cluster `east`, with a topic and a queue `t`.
-fn state(options: &[(&str, &str)]) -> State {
-    let mut state = State::default();
-    state.caller.header =
-        Some(v1::ResponseHeader { cluster_id: "east".into(), ..Default::default() });
-    let configs = options.iter().map(|it| (it.0.into(), it.1.into())).collect();
-    state.topics.insert(
-        "t".into(),
-        v1::TopicSummary {
-            name: "t".into(),
-            partitions: 2,
-            replication_factor: 3,
-            configs,
-            ..Default::default()
-        },
-    );
-    let partitions =
-        vec![v1::SharePartition { topic: "t".into(), ready: 3, unread: 4, ..Default::default() }];
-    let options = Some(ottla_coordinator::share::GroupOptions::default().told());
-    state.queues.insert(
-        "t".into(),
-        v1::DescribeShareGroupResponse { options, partitions, ..Default::default() },
-    );
-    state
-}
-
-/// `|` separates files.
-fn plan(state: &State, texts: &str) -> anyhow::Result<Plan> {
-    let mut documents = Documents::default();
-    ["a", "b"]
-        .iter()
-        .zip(texts.split('|'))
-        .try_for_each(|(name, text)| documents.add(name.as_ref(), text))?;
-    Declarations::parse(
-        &documents,
-        documents.part_of(state.cluster_id())?,
-        &Scope::default(),
-        &|_| Ok(None),
-    )?
-    .plan(state)
-}
 
 const ERRORS: &[(&str, &str, &str)] = &[
     ("\n[topic.t]", "a:2:", "mean `topics`"),
@@ -98,9 +55,7 @@ proptest! {
         let mut text = Vec::from_iter(case.0.chars());
         let start = cut.index(text.len());
         text.splice(start..text.len().min(start + length), insert.chars());
-        if let Err(error) = plan(&state(&[]), &String::from_iter(text)) {
-            prop_assert!(["a:", "b:"].iter().any(|it| error.to_string().contains(it)), "{error}");
-        }
+        declarations(String::from_iter(text).as_bytes());
     }
 }
 
