@@ -145,6 +145,10 @@ pub struct LedPartition {
     pub start: Offset,
     /// Offset after the last committed record.
     pub end: Offset,
+    /// The last stable offset, unless the high watermark or the producer state is unknown.
+    pub last_stable: Option<Offset>,
+    /// The largest timestamp in the last non-empty segment, if it is in memory.
+    pub tail_timestamp_ms: Option<i64>,
     /// Size of its log.
     pub log_bytes: u64,
 }

@@ -134,7 +134,7 @@ export const messages = {
   NodeMetadata: "node_id:1U endpoint:2Endpoint rack:3?s fenced:4b broker_epoch:5U",
   OffsetCommit: "topic:1s partition:2u offset:3U leader_epoch:4?u metadata:5s topic_id:6y",
   PartitionLag: "group:1s topic:2s partition:3u records:4U seconds:5d before:6*LagSample",
-  PartitionLog: "topic:1s partition:2u log_start_offset:3U high_watermark:4U log_bytes:5U records_since:6?U tiering:7PartitionTiering write_obstacle:8s",
+  PartitionLog: "topic:1s partition:2u log_start_offset:3U high_watermark:4U log_bytes:5U records_since:6?U tiering:7PartitionTiering write_obstacle:8s last_stable_offset:9?U tail_timestamp_ms:10?I",
   PartitionMetadata: "partition:1u leader_id:2?U leader_epoch:3u partition_epoch:4u replicas:5*U isr:6*U elr:7*U last_known_elr:8*U recovering:9b adding_replicas:10*U removing_replicas:11*U",
   PartitionRef: "topic:1s partition:2u",
   PartitionReplicas: "partition:1u replicas:2*U",

@@ -8262,6 +8262,13 @@ pub struct PartitionLog {
     /// Why writes with acks=all fail. Empty if nothing is known to prevent them.
     #[prost(string, tag = "8")]
     pub write_obstacle: ::prost::alloc::string::String,
+    /// Where `READ_COMMITTED` reads end. Absent while the leader does not know it, and before 0.5.0.
+    #[prost(uint64, optional, tag = "9")]
+    pub last_stable_offset: ::core::option::Option<u64>,
+    /// The largest timestamp in the last non-empty segment, including uncommitted records. Absent if
+    /// the leader does not have it in memory, and before 0.5.0.
+    #[prost(int64, optional, tag = "10")]
+    pub tail_timestamp_ms: ::core::option::Option<i64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionTiering {

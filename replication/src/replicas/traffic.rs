@@ -41,7 +41,10 @@ impl Replicas {
             let (status, log) = (partition.leading()?, partition.log()?);
             let (start, end, log_bytes) =
                 (status.log_start, status.high_watermark, log.size_bytes());
-            Some(LedPartition { id: *id, start, end, log_bytes })
+            let last_stable = (status.watermark_is_current && !log.has_lost_producers())
+                .then(|| log.last_stable_offset(end));
+            let tail_timestamp_ms = log.tail_timestamp();
+            Some(LedPartition { id: *id, start, end, last_stable, tail_timestamp_ms, log_bytes })
         });
         led.collect()
     }

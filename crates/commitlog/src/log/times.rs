@@ -6,9 +6,21 @@
 use super::index::{self, TimeEntry};
 use super::segment::Segment;
 use super::walk::{LOOKUP_CHUNK_BYTES, Walker};
-use crate::LogError;
 use crate::vfs::Vfs;
+use crate::{Log, LogError};
 use ottla_proto::Offset;
+
+impl Log {
+    /// The largest timestamp in the last non-empty segment, if it is available without I/O.
+    #[must_use]
+    pub fn tail_timestamp(&self) -> Option<i64> {
+        let state = self.state.read();
+        let slot = state.slots.iter().rfind(|slot| slot.size > 0)?;
+        // An index rebuild holds this lock while it reads the segment.
+        let largest = slot.segment.index.try_lock()?.largest();
+        largest.flatten().map(|entry| entry.timestamp)
+    }
+}
 
 impl Segment {
     /// Largest timestamp of the first batch; `None` for an empty segment.

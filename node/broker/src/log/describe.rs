@@ -30,6 +30,8 @@ impl Operation for v1::DescribeLogsRequest {
                 partition: led.id.index,
                 log_start_offset: led.start,
                 high_watermark: led.end,
+                last_stable_offset: led.last_stable,
+                tail_timestamp_ms: led.tail_timestamp_ms,
                 log_bytes: led.log_bytes,
                 records_since: None,
                 write_obstacle: write_obstacle(&image, broker.node_id, led.id).to_owned(),

@@ -311,7 +311,7 @@ class DescribeLogsResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., partitions: _Optional[_Iterable[_Union[PartitionLog, _Mapping]]] = ...) -> None: ...
 
 class PartitionLog(_message.Message):
-    __slots__ = ("topic", "partition", "log_start_offset", "high_watermark", "log_bytes", "records_since", "tiering", "write_obstacle")
+    __slots__ = ("topic", "partition", "log_start_offset", "high_watermark", "log_bytes", "records_since", "tiering", "write_obstacle", "last_stable_offset", "tail_timestamp_ms")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     LOG_START_OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -320,6 +320,8 @@ class PartitionLog(_message.Message):
     RECORDS_SINCE_FIELD_NUMBER: _ClassVar[int]
     TIERING_FIELD_NUMBER: _ClassVar[int]
     WRITE_OBSTACLE_FIELD_NUMBER: _ClassVar[int]
+    LAST_STABLE_OFFSET_FIELD_NUMBER: _ClassVar[int]
+    TAIL_TIMESTAMP_MS_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     log_start_offset: int
@@ -328,7 +330,9 @@ class PartitionLog(_message.Message):
     records_since: int
     tiering: PartitionTiering
     write_obstacle: str
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., log_bytes: _Optional[int] = ..., records_since: _Optional[int] = ..., tiering: _Optional[_Union[PartitionTiering, _Mapping]] = ..., write_obstacle: _Optional[str] = ...) -> None: ...
+    last_stable_offset: int
+    tail_timestamp_ms: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., log_start_offset: _Optional[int] = ..., high_watermark: _Optional[int] = ..., log_bytes: _Optional[int] = ..., records_since: _Optional[int] = ..., tiering: _Optional[_Union[PartitionTiering, _Mapping]] = ..., write_obstacle: _Optional[str] = ..., last_stable_offset: _Optional[int] = ..., tail_timestamp_ms: _Optional[int] = ...) -> None: ...
 
 class PartitionTiering(_message.Message):
     __slots__ = ("local_start_offset", "remote_end_offset", "remote_bytes", "remote_objects", "upload_lag_bytes", "upload_lag_ms", "error", "key_id")
