@@ -210,16 +210,20 @@ export async function everywhere(method, request = {}) {
   return { answers, silent: isComplete ? [] : silent };
 }
 
-/** Returns the offsets and sizes of all partitions with a reachable leader, of `topics` or of all topics. */
-export async function logs(topics = []) {
-  const { answers } = await everywhere("DescribeLogs", { topics });
+/**
+ * Returns the offsets and sizes of all partitions with a reachable leader, of `topics` or of all topics.
+ * With `since`, a timestamp, `recent` counts the offsets from then on.
+ */
+export async function logs(topics = [], since) {
+  const { answers } = await everywhere("DescribeLogs", { topics, since_ms: since });
   const all = answers.flatMap((node) => node.partitions);
   // A former leader may still report a partition, with an older high watermark.
   all.sort((one, other) => one.high_watermark - other.high_watermark);
-  const entry = ({ topic, partition, log_start_offset: first, high_watermark: last, log_bytes: bytes, tiering, write_obstacle: obstacle }) => [
-    `${topic}/${partition}`,
-    { topic, partition, first, last, bytes, tiering, obstacle },
-  ];
+  const entry = (log) => {
+    const { topic, partition, log_start_offset: first, high_watermark: last, log_bytes: bytes, tiering, write_obstacle: obstacle } = log;
+    const { last_stable_offset: stable, tail_timestamp_ms: newest, records_since: recent } = log;
+    return [`${topic}/${partition}`, { topic, partition, first, stable, last, newest, recent, bytes, tiering, obstacle }];
+  };
   return [...new Map(all.map(entry)).values()];
 }
 

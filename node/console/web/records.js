@@ -1,9 +1,9 @@
 // The records of a topic: the newest, from a place on, as they come, or those that match a search.
 
-import { call, each, everywhere } from "./call.js";
+import { call, each, everywhere, known, logs } from "./call.js";
 import { parseInteger, parseTime, timeHint, timeZone } from "./parse.js";
-import { bulkEnds, ends, findRecords, offsetAt } from "./partition.js";
-import { Cursor, merged, searched } from "./reader.js";
+import { bulkEnds, ends, findRecords, offsetAt, withStableOffsets } from "./partition.js";
+import { Cursor, MAX_BYTES, merged, searched, sizeOf } from "./reader.js";
 import { count, number, time } from "./text.js";
 import { button, checkbox, field, form, h, input, select } from "./ui.js";
 
@@ -17,11 +17,12 @@ const LIVE_MS = 1000;
 /** The minimum interval between redraws during a search. */
 const PROGRESS_MS = 250;
 
-/** With more partitions, the check for open transactions waits until the records are shown. */
+/** With more partitions, offsets are requested per node, and the first read of each partition is short. */
 const MANY_PARTITIONS = 50;
+const SHORT_READ = 5;
 
-/** Above all offsets. */
-const END = Number.MAX_SAFE_INTEGER;
+/** The maximum number of partitions that warnings name. */
+const MAX_NAMED = 10;
 
 const FROM = [
   ["newest", "Newest first"],
@@ -86,34 +87,54 @@ export class Records {
     const available = chosen.filter((one) => !this.leaderless.has(one));
     if (!available.length) return this.page.draw();
     this.say("Loading…");
-    const isBulk = available.length > MANY_PARTITIONS && from !== "live";
-    const places = await (isBulk ? bulkEnds : ends)(this.topic, available, this.page.signal).catch((error) => {
+    const bounds = await this.bounds(available, when).catch((error) => {
       this.say("");
       throw error;
     });
-    const deleted = offset === null ? [] : places.filter(({ first }) => first > offset);
-    this.origin ??= deleted.map((one) => `Partition ${one.partition} starts at offset ${number(one.first)}.`).join(" ");
-    this.findBlocked(places);
-    const isBackwards = from === "newest";
-    this.cursors = await each(places, async ({ partition: one, first, stable: last }) => {
-      let low = first;
-      if (from === "offset") low = Math.max(first, offset);
-      if (from === "time") low = await offsetAt(this.topic, one, when, this.page.signal);
-      if (from === "live") low = last;
-      const range = { partition: one, low, high: last, isBackwards };
-      return new Cursor((...piece) => this.read(...piece), range);
+    const deleted = offset === null ? [] : bounds.filter(({ first }) => first > offset);
+    this.origin ??= deleted.slice(0, MAX_NAMED).map((one) => `Partition ${one.partition} starts at offset ${number(one.first)}.`).join(" ");
+    this.findBlocked(bounds);
+    if (from === "live") return this.follow(bounds);
+    const ranges = await each(bounds, async ({ partition: one, first, last, stable = last, newest, recent }) => {
+      let low = Math.max(first, offset ?? 0);
+      if (from === "time" && first < stable) {
+        low = recent === undefined ? await offsetAt(this.topic, one, when, this.page.signal) : last - recent;
+      }
+      return { partition: one, low, high: stable, newest, isBackwards: from === "newest" };
     });
-    if (from === "live") await this.follow();
-    else if (this.isSearch) await this.search();
-    else await this.more();
-    if (isBulk) {
-      const nonEmpty = places.filter(({ first, last }) => first < last).map((one) => one.partition);
-      await this.findBlocked(await ends(this.topic, nonEmpty, this.page.signal));
+    this.cursors = this.openCursors(ranges, (...piece) => this.read(...piece));
+    await (this.isSearch ? this.search() : this.more());
+    // This takes a request per partition, so it waits until the records are shown.
+    if (bounds.some(({ stable }) => stable === undefined)) {
+      await this.findBlocked(await withStableOffsets(this.topic, bounds, this.page.signal));
     }
   }
 
-  async findBlocked(places) {
-    this.blocked = places.filter(({ stable, last }) => stable < last);
+  /**
+   * @param {number[]} partitions
+   * @param {number | null} since
+   */
+  async bounds(partitions, since) {
+    const { signal } = this.page;
+    if (partitions.length <= MANY_PARTITIONS) return ends(this.topic, partitions, signal);
+    const bounds = await bulkEnds(this.topic, partitions, signal, since);
+    return this.wanted.from === "live" ? withStableOffsets(this.topic, bounds, signal) : bounds;
+  }
+
+  /**
+   * @param {{low: number, high: number}[]} ranges
+   * @param {Records["read"]} read
+   */
+  openCursors(ranges, read) {
+    const nonEmpty = ranges.filter(({ low, high }) => low < high);
+    const length = nonEmpty.length > MANY_PARTITIONS && !this.isSearch ? SHORT_READ : undefined;
+    return nonEmpty.map((range) => new Cursor(read, { ...range, length, maxBytes: MAX_BYTES / nonEmpty.length }));
+  }
+
+  async findBlocked(bounds) {
+    const blocked = bounds.filter(({ stable, last }) => stable < last);
+    if (!blocked.length && !this.blocked.length) return;
+    this.blocked = blocked;
     // The warning stands without the IDs, which the user may lack permission to list.
     if (this.blocked.length) this.transactions = await openTransactions(this.topic).catch(() => null);
     this.page.draw();
@@ -125,15 +146,23 @@ export class Records {
     return h("p", { class: "warn" }, `Partition ${partition}: ${range} are hidden until an open transaction${ids ? ` (${ids})` : ""} ends.`);
   }
 
+  blockedWarnings() {
+    const unnamed = this.blocked.length - MAX_NAMED;
+    return [
+      this.blocked.slice(0, MAX_NAMED).map((one) => this.blockedWarning(one)),
+      unnamed > 0 && h("p", { class: "warn" }, `Open transactions hide records in ${count(unnamed, "more partition")}.`),
+    ];
+  }
+
   skippedWarning() {
-    const named = this.skipped.slice(0, 10).join(", ") + (this.skipped.length > 10 ? "…" : "");
+    const named = this.skipped.slice(0, MAX_NAMED).join(", ") + (this.skipped.length > MAX_NAMED ? "…" : "");
     return named && h("p", { class: "warn" }, `Skipped ${count(this.skipped.length, "partition")} without a leader: ${named}`);
   }
 
-  read(partition, offset, until) {
+  read(partition, offset, until, limit) {
     const criteria = { text: this.wanted.text, ignoreCase: !!this.wanted.ignore_case, filter: this.filter };
     const signal = AbortSignal.any([this.page.signal, this.stopped.signal]);
-    return findRecords({ topic: this.topic, partition, offset, until }, criteria, signal);
+    return findRecords({ topic: this.topic, partition, offset, until, ...limit }, criteria, signal);
   }
 
   stopped = new AbortController();
@@ -177,30 +206,57 @@ export class Records {
     }
   }
 
-  async follow() {
+  /** Polls each node for the ends of its partitions, and reads those that have grown. */
+  async follow(bounds) {
     this.say("Waiting for new records…");
+    const positions = new Map(bounds.map(({ partition, stable }) => [partition, stable]));
+    const selected = [...this.skipped, ...positions.keys()].sort((one, other) => one - other);
     let polls = 0;
     await this.page.repeat(LIVE_MS, async () => {
-      const cursors = await this.cursorsToPoll();
-      const pieces = await each(cursors, (cursor) => this.read(cursor.partition, cursor.low, END));
+      const led = (await logs([this.topic])).filter(({ partition }) => positions.has(partition));
+      // DescribeLogs omits a deleted or forbidden topic without an error.
+      if (!led.length) await known("DescribeTopic", { name: this.topic });
+      const available = new Set(led.map((one) => one.partition));
+      const skipped = selected.filter((partition) => !available.has(partition));
+      if (String(skipped) !== String(this.skipped)) {
+        this.skipped = skipped;
+        this.page.draw();
+      }
+      const grown = led.filter(({ partition, last }) => positions.get(partition) < last);
+      const unread = await withStableOffsets(this.topic, grown, this.page.signal);
+      await this.showLatest(unread.map((log) => ({ ...log, low: positions.get(log.partition), high: log.stable })));
       // Advance only after all reads have succeeded, so that a failed poll skips no records.
-      const records = cursors.flatMap((cursor, index) => {
-        cursor.low = pieces[index].next;
-        return pieces[index].records.map((record) => ({ ...record, partition: cursor.partition }));
-      });
-      records.sort((one, other) => other.timestamp_ms - one.timestamp_ms);
-      this.found = [...records, ...this.found].slice(0, MOST);
-      if (records.length) this.say(`Showing the latest ${count(this.found.length, "record")}`);
-      if (++polls % 5 === 0) await this.findBlocked(await ends(this.topic, cursors.map((one) => one.partition), this.page.signal));
+      for (const { partition, stable } of unread) positions.set(partition, Math.max(stable, positions.get(partition)));
+      if (++polls % 5 === 0) await this.findBlocked(unread);
     });
   }
 
-  /** With many partitions, one request per node finds those that have unread records. */
-  async cursorsToPoll() {
-    if (this.cursors.length <= MANY_PARTITIONS) return this.cursors;
-    const places = await bulkEnds(this.topic, this.cursors.map((one) => one.partition), this.page.signal);
-    const lasts = new Map(places.map(({ partition, last }) => [partition, last]));
-    return this.cursors.filter(({ partition, low }) => low < lasts.get(partition));
+  /**
+   * Reads backwards, so that a backlog costs no more than the records that fit on the page.
+   * @param {{low: number, high: number}[]} ranges
+   */
+  async showLatest(ranges) {
+    const backwards = ranges.map((range) => ({ ...range, isBackwards: true }));
+    const records = [];
+    await merged(this.openCursors(backwards, (...piece) => this.readFully(...piece)), MOST, records);
+    if (!records.length) return;
+    let bytes = 0;
+    const fits = (record, index) => (bytes += sizeOf(record)) <= MAX_BYTES || index === 0;
+    this.found = [...records, ...this.found].slice(0, MOST).filter(fits);
+    this.say(`Showing the latest ${count(this.found.length, "record")}`);
+  }
+
+  /**
+   * Fails if the read ends early, as it does on a new leader whose high watermark lags.
+   * @type {Records["read"]}
+   */
+  async readFully(partition, offset, until, limit) {
+    const matches = await this.read(partition, offset, until, limit);
+    if (matches.next >= until) return matches;
+    // Search is only certain to report its final offset if it reaches the end of the log.
+    const rest = await this.read(partition, matches.next, Number.MAX_SAFE_INTEGER, { maxBytes: 0 });
+    if ((rest.records[0]?.offset ?? rest.next) < until) throw new Error(`Waiting for the leader of partition ${partition}.`);
+    return matches;
   }
 
   get hasMore() {
@@ -219,7 +275,7 @@ export class Records {
     const wasStopped = this.stopped.signal.aborted;
     return [
       this.controls(),
-      h("div", {}, this.origin && h("p", {}, this.origin), this.skippedWarning(), this.blocked.map((one) => this.blockedWarning(one))),
+      h("div", {}, this.origin && h("p", {}, this.origin), this.skippedWarning(), this.blockedWarnings()),
       this.list.statusBar(this.state, this.found),
       isSearching &&
         h(
