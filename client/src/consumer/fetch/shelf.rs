@@ -235,6 +235,7 @@ impl Shelf {
             if !slot.may_be_taken() {
                 continue;
             }
+            slot.merge_small_reads(most);
             let shelved = slot.shelved.front_mut().expect("there is something");
             let records: Vec<Record> = shelved.records.by_ref().take(most.max(1)).collect();
             let high_watermark = shelved.high_watermark;

@@ -9,6 +9,9 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
+/// Limits a batch that is merged from several reads.
+const MAX_MERGED_BYTES: u64 = 256 * 1024;
+
 /// Credit being returned to a partition's reader.
 #[derive(Debug, Default)]
 pub(crate) struct Credits {
@@ -70,6 +73,26 @@ pub(crate) struct Slot {
 }
 
 impl Slot {
+    /// Merges the first reads into one. Otherwise an application with a cost per batch, such as a
+    /// transaction, could not catch up with a producer of single records.
+    pub(crate) fn merge_small_reads(&mut self, max_records: usize) {
+        let (mut records, mut bytes) = (0, 0);
+        let fits = |read: &&Shelved| {
+            records += read.records.len();
+            bytes += read.credit.bytes.max(read.credit.unpacked);
+            records <= max_records && bytes <= MAX_MERGED_BYTES
+        };
+        let count @ 2.. = self.shelved.iter().take_while(fits).count() else { return };
+        let (mut records, mut credit) = (Vec::new(), Credit::default());
+        for read in self.shelved.range_mut(..count) {
+            records.extend(read.records.by_ref());
+            credit.add(read.credit);
+        }
+        self.shelved.drain(..count - 1);
+        let last = &mut self.shelved[0];
+        (last.records, last.credit) = (records.into_iter(), credit);
+    }
+
     /// Stops the reader and drops buffered records.
     pub(crate) fn clear(&mut self) {
         if let Some(reader) = self.reader.take() {
@@ -80,5 +103,39 @@ impl Slot {
 
     pub(crate) fn may_be_taken(&self) -> bool {
         self.phase == Phase::Reading && !self.paused && !self.shelved.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_are_merged_within_both_limits() {
+        for (max_records, bytes, merged) in
+            [(1, 1, 1), (3, 1, 3), (9, 1, 5), (9, MAX_MERGED_BYTES / 2, 2)]
+        {
+            let read = |offset| Shelved {
+                records: vec![Record {
+                    offset,
+                    timestamp_ms: 0,
+                    key: None,
+                    value: None,
+                    headers: Vec::new(),
+                }]
+                .into_iter(),
+                next_offset: offset + 1,
+                high_watermark: offset + 1,
+                credit: Credit { records: 1, bytes, unpacked: 0 },
+            };
+            let mut slot = Slot { shelved: (0..5).map(read).collect(), ..Slot::default() };
+            slot.merge_small_reads(max_records);
+            let first = &slot.shelved[0];
+            assert_eq!(
+                [first.records.len() as u64, first.next_offset, first.credit.records],
+                [merged; 3]
+            );
+            assert!(slot.shelved.drain(..).flat_map(|it| it.records).map(|it| it.offset).eq(0..5));
+        }
     }
 }
