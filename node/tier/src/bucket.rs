@@ -173,15 +173,20 @@ impl Bucket {
         Ok(())
     }
 
-    async fn get(&self, name: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>> {
+    async fn get(
+        &self,
+        name: &str,
+        range: Option<Range<u64>>,
+        sizes: Vec<usize>,
+    ) -> Result<Option<Vec<Bytes>>> {
         let bytes = range.as_ref().map_or(0, |it| it.end.saturating_sub(it.start));
         let _request = if name.starts_with(names::TOPICS) {
             Some(self.inbound.admit(bytes).await)
         } else {
             None
         };
-        let found = self.request(&self.traffic.gets, self.store.get(name, range)).await?;
-        let bytes = found.as_ref().map_or(0, Bytes::len);
+        let found = self.request(&self.traffic.gets, self.store.get(name, range, sizes)).await?;
+        let bytes: usize = found.iter().flatten().map(Bytes::len).sum();
         self.traffic.downloaded_bytes.fetch_add(bytes as u64, Relaxed);
         Ok(found)
     }
@@ -212,7 +217,8 @@ impl Bucket {
 
     /// Returns the id of the document's master key, and its body.
     pub(crate) async fn document(&self, name: &str) -> Result<Option<(u64, Bytes)>> {
-        let Some(bytes) = self.get(name, None).await? else { return Ok(None) };
+        let found = self.get(name, None, Vec::new()).await?;
+        let Some(bytes) = found.and_then(|mut parts| parts.pop()) else { return Ok(None) };
         self.keys().open(name, bytes).map(Some).map_err(|error| match error {
             Unreadable::Corrupt(reason) => self.corrupt(name, &reason),
             Unreadable::UnknownKey(id) => unavailable(format!(
@@ -225,12 +231,17 @@ impl Bucket {
 
     async fn part(&self, name: &str, range: Option<Range<u64>>, cipher: Cipher) -> Result<Bytes> {
         let position = range.as_ref().map_or(0, |range| range.start);
-        let sealed = self.existing(name, range).await?;
+        let sealed = self.existing(name, range, Vec::new()).await?.pop().unwrap_or_default();
         cipher.open((name, position), sealed).map_err(|reason| self.corrupt(name, &reason))
     }
 
-    async fn existing(&self, name: &str, range: Option<Range<u64>>) -> Result<Bytes> {
-        self.get(name, range).await?.ok_or_else(|| self.corrupt(name, "it is missing"))
+    async fn existing(
+        &self,
+        name: &str,
+        range: Option<Range<u64>>,
+        sizes: Vec<usize>,
+    ) -> Result<Vec<Bytes>> {
+        self.get(name, range, sizes).await?.ok_or_else(|| self.corrupt(name, "it is missing"))
     }
 
     pub(crate) async fn load_manifest(
@@ -346,17 +357,18 @@ impl Bucket {
         let missing = blocks.rsplit(|block| self.blocks.contains(&key(block))).next();
         let missing = missing.unwrap_or_default();
         let Some((first, last)) = missing.first().zip(missing.last()) else { return };
-        let (bucket, object, start) = (Arc::clone(self), name.clone(), first.position);
-        let range = start..last.position + last.span.bytes;
-        let response = async move { bucket.existing(&object, Some(range)).await }.shared();
-        let loads = missing.iter().map(|block| {
+        let (bucket, object) = (Arc::clone(self), name.clone());
+        let range = first.position..last.position + last.span.bytes;
+        // Slices of one buffer would keep the other blocks in memory after their eviction.
+        let sizes = missing.iter().map(|block| block.span.bytes as usize).collect();
+        let response =
+            async move { bucket.existing(&object, Some(range), sizes).await.map(Arc::new) }
+                .shared();
+        let loads = missing.iter().enumerate().map(|(index, block)| {
             let (bucket, name, response) = (Arc::clone(self), name.clone(), response.clone());
             let (position, bytes) = (block.position, block.span.bytes as usize);
             let open = async move {
-                let all = response.await?;
-                let rest = all.get((position - start) as usize..).unwrap_or_default();
-                // A slice would keep the other blocks in memory after their eviction.
-                let sealed = Bytes::copy_from_slice(&rest[..bytes.min(rest.len())]);
+                let sealed = response.await?.get(index).cloned().unwrap_or_default();
                 let opened = entry.cipher.open((&name, position), sealed);
                 let opened = opened.map_err(|reason| bucket.corrupt(&name, &reason))?;
                 Ok((Arc::new(opened) as Value, bytes))

@@ -73,12 +73,19 @@ impl Store for MemoryStore {
         })
     }
 
-    fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Response<'a, Option<Bytes>> {
+    fn get<'a>(
+        &'a self,
+        name: &'a str,
+        range: Option<Range<u64>>,
+        sizes: Vec<usize>,
+    ) -> Response<'a, Option<Vec<Bytes>>> {
         self.request(move |objects| {
             self.record_reads.fetch_add(name.ends_with(".records").into(), Relaxed);
             let object = objects.get(name)?;
             let within = |position: u64| (position as usize).min(object.len());
-            Some(range.map_or(object.clone(), |it| object.slice(within(it.start)..within(it.end))))
+            let bytes =
+                range.map_or(object.clone(), |it| object.slice(within(it.start)..within(it.end)));
+            Some(super::parts::split(bytes, sizes))
         })
     }
 

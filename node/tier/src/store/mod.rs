@@ -2,6 +2,7 @@
 
 mod credentials;
 mod memory;
+mod parts;
 mod real;
 mod settings;
 
@@ -25,7 +26,13 @@ pub trait Store: Send + Sync + 'static {
     fn create<'a>(&'a self, name: &'a str, parts: Vec<Bytes>) -> Response<'a, ()>;
 
     /// Returns `None` if the object does not exist, and fewer bytes if it ends within the range.
-    fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Response<'a, Option<Bytes>>;
+    /// The bytes come in one buffer for each of `sizes`, and one for the rest.
+    fn get<'a>(
+        &'a self,
+        name: &'a str,
+        range: Option<Range<u64>>,
+        sizes: Vec<usize>,
+    ) -> Response<'a, Option<Vec<Bytes>>>;
 
     /// Lists the objects and the directories that are directly in a directory, sorted by name.
     /// The empty name is the prefix itself.

@@ -1,9 +1,10 @@
 //! S3-compatible servers and local directories, through the `object_store` crate.
 
 use super::credentials::FileCredentials;
+use super::parts::{PartsBuilder, split};
 use super::settings::{InvalidOption, StoreOptions};
 use super::{Listing, Response, Store};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures::{FutureExt as _, StreamExt as _, stream};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
@@ -26,9 +27,6 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The name of the store in an error that reports that timeout.
 const SILENT: &str = "timeout";
-
-/// The length that a response announces is trusted up to this size.
-const MAX_RESERVED_BYTES: u64 = 16 << 20;
 
 /// Opens a store without contacting it. Blocks.
 ///
@@ -136,15 +134,18 @@ async fn download(
     store: &dyn ObjectStore,
     path: &Path,
     options: GetOptions,
-) -> Result<Bytes, Error> {
+    sizes: Vec<usize>,
+) -> Result<Vec<Bytes>, Error> {
     let found = unless_silent(store.get_opts(path, options)).await??;
-    let GetResultPayload::Stream(mut body) = found.payload else { return found.bytes().await };
+    let GetResultPayload::Stream(mut body) = found.payload else {
+        return Ok(split(found.bytes().await?, sizes));
+    };
     let length = found.range.end.saturating_sub(found.range.start);
-    let mut bytes = BytesMut::with_capacity(length.min(MAX_RESERVED_BYTES) as usize);
+    let mut parts = PartsBuilder::new(sizes, length);
     while let Some(chunk) = unless_silent(body.next()).await? {
-        bytes.extend_from_slice(&chunk?);
+        parts.push(&chunk?);
     }
-    Ok(bytes.freeze())
+    Ok(parts.finish())
 }
 
 impl Adapter {
@@ -193,12 +194,17 @@ impl Store for Adapter {
         })
     }
 
-    fn get<'a>(&'a self, name: &'a str, range: Option<Range<u64>>) -> Response<'a, Option<Bytes>> {
+    fn get<'a>(
+        &'a self,
+        name: &'a str,
+        range: Option<Range<u64>>,
+        sizes: Vec<usize>,
+    ) -> Response<'a, Option<Vec<Bytes>>> {
         let (path, start) = (Path::from(name), range.as_ref().map(|range| range.start));
         let options = GetOptions { range: range.map(Into::into), ..GetOptions::default() };
         let store = Arc::clone(&self.transfers);
         self.request(|with_timeout| async move {
-            let error = match download(&*store, &path, options).await {
+            let error = match download(&*store, &path, options, sizes.clone()).await {
                 Err(error @ Error::Generic { store: SILENT, .. }) => return Err(error),
                 Ok(bytes) => return Ok(Some(bytes)),
                 Err(error) if is_missing(&*with_timeout, &path, &error).await => return Ok(None),
@@ -209,7 +215,7 @@ impl Store for Adapter {
                 Some(start)
                     if unless_silent(store.head(&path)).await?.is_ok_and(|it| it.size <= start) =>
                 {
-                    Ok(Some(Bytes::new()))
+                    Ok(Some(split(Bytes::new(), sizes)))
                 }
                 _ => Err(error),
             }
@@ -284,10 +290,11 @@ mod tests {
             assert_eq!(listing.objects, ["a/1", "a/2"]);
             assert_eq!(listing.dirs, ["a/b"]);
             for (range, expected) in [(None, "012345"), (Some(2..9), "2345"), (Some(7..9), "")] {
-                assert_eq!(store.get("a/1", range).await.unwrap().unwrap(), expected);
+                let parts = store.get("a/1", range, vec![3]).await.unwrap().unwrap();
+                assert_eq!(parts, <[_; 2]>::from(expected.split_at(expected.len().min(3))));
             }
             store.delete(vec!["a/1".into(), "a/9".into()]).await.unwrap();
-            assert_eq!(store.get("a/1", None).await.unwrap(), None);
+            assert_eq!(store.get("a/1", None, Vec::new()).await.unwrap(), None);
             assert!(store.list("none").await.unwrap().objects.is_empty());
         }
     }
@@ -325,9 +332,9 @@ mod tests {
     async fn only_no_such_key_means_that_an_object_is_absent() {
         let bodies = [NO_SUCH_KEY, "404 page not found", "", "<Code>NoSuchBucket</Code>"];
         let (store, _) = scripted(bodies.map(|body| (404, body)).into());
-        assert_eq!(store.get("owner", None).await, Ok(None));
+        assert_eq!(store.get("owner", None, Vec::new()).await, Ok(None));
         for body in &bodies[1..] {
-            store.get("owner", None).await.expect_err(body);
+            store.get("owner", None, Vec::new()).await.expect_err(body);
         }
     }
 
@@ -359,7 +366,7 @@ mod tests {
             [("a/c", (200, listed), true), ("a/b", (200, listed), false), ("a/c", (403, ""), false)]
         {
             let (store, _) = scripted(vec![(403, ""), listing]);
-            assert_eq!(store.get(name, None).await.ok(), is_absent.then_some(None));
+            assert_eq!(store.get(name, None, Vec::new()).await.ok(), is_absent.then_some(None));
         }
     }
 
@@ -381,7 +388,7 @@ mod tests {
             for id in ["new", "", "\0\0"] {
                 write(id);
                 assert_eq!(store.reload_credentials().await.is_ok(), id == "new");
-                store.get("owner", None).await.unwrap();
+                store.get("owner", None, Vec::new()).await.unwrap();
             }
             assert!(server.join().unwrap().iter().all(|it| it.contains("Credential=new/")));
         }
