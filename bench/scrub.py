@@ -33,11 +33,12 @@ def live_writes(nodes: Cluster, rounds: int) -> None:
             sys.exit("the scrubbers did not keep their rate")
         return float(report["measured"]["latency_ms"]["p99"])
 
-    results = [(p99(DEFAULT_RATE), p99(0)) for _ in range(rounds)]
-    during, alone = map(statistics.median, zip(*results, strict=True))
-    print(f"""\
-Live writes: p99 {alone:.1f} ms alone, {during:.1f} ms while all nodes scrub: \
-{during / alone - 1:+.0%} (goal: at most +10%)""")
+    # The second run without scrubbing shows how much of a difference is noise.
+    results = [(p99(DEFAULT_RATE), p99(0), p99(0)) for _ in range(rounds)]
+    print(f"Live writes: p99 {statistics.median(it[1] for it in results):.1f} ms alone")
+    for name, column in ("while all nodes scrub (goal: at most +10%)", 0), ("alone again", 2):
+        low, median, high = statistics.quantiles(it[column] / it[1] - 1 for it in results)
+        print(f"  {name}: {median:+.0%}; half of the rounds are within {low:+.0%} to {high:+.0%}")
 
 
 def repair(nodes: Cluster, folder: Path) -> None:

@@ -1,6 +1,7 @@
 """Ottla and Kafka in turn, with default topic and client settings and keyed 1 KiB records.
 
-Ottla syncs every write; Kafka does not. Prints one JSON line of medians per case and system.
+Ottla syncs every write; Kafka does not. Prints one JSON line of medians and ranges per case and
+system, and one of their ratios.
 The light cases send unbatched records, and also run floor.c: the least that three nodes can do.
 """
 
@@ -20,6 +21,7 @@ from typing import NamedTuple
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
+from figures import Runs, plot_curve, ratios, summary
 from harness.java import jars
 from harness.kafka import BROKER
 from kafka import WARM_BYTES, Kafka, OttlaAtKafkaPort
@@ -28,6 +30,7 @@ from steps import attribute
 
 HERE = Path(__file__).resolve().parent
 RECORD_BYTES = 1024
+WARM_UP_SECONDS = 6
 
 
 class Case(NamedTuple):
@@ -48,6 +51,12 @@ CASES = {
     "light-3000": Case("franz-go", 100, 10, 3000, consumes=True),
     "light-10000": Case("franz-go", 100, 10, 10000, consumes=True),
     "idle": Case("none", 100, 0, 0),
+}
+
+
+CURVE = {
+    f"curve-{rate}": Case("java", 100, 3, rate, consumes=True)
+    for rate in (1000, 3000, 10_000, 20_000, 40_000, 80_000)
 }
 
 
@@ -162,15 +171,17 @@ def warm(clients: Clients, kafka: Cluster, total_bytes: float) -> None:
         kafka.delete(topic)
 
 
-def measure(clients: Clients, cluster: Cluster, name: str, seconds: int) -> dict[str, float]:
+def measure(
+    clients: Clients, cluster: Cluster, topic: str, case: Case, seconds: int
+) -> dict[str, float]:
     # The other system's dirty pages must not be written during this run.
     os.sync()
     before = cpu_seconds(cluster.pids)
-    if not CASES[name].producers:
+    if not case.producers:
         time.sleep(seconds)
         used = cpu_seconds(cluster.pids) - before
         return {"node_cpu_percent": 100 * used / seconds / len(cluster.pids)}
-    result = clients.run(cluster, name, CASES[name], seconds)
+    result = clients.run(cluster, topic, case, seconds)
     return {
         "records_per_second": result.completed / result.seconds,
         "p50_ms": result.p50_ms,
@@ -181,36 +192,40 @@ def measure(clients: Clients, cluster: Cluster, name: str, seconds: int) -> dict
 
 def compare(
     clients: Clients, clusters: dict[str, Cluster], name: str, args: argparse.Namespace
-) -> None:
-    case = CASES[name]
-    runs: dict[str, list[dict[str, float]]] = {system: [] for system in clusters}
+) -> Runs:
+    case, topics = (CASES | CURVE)[name], dict.fromkeys(clusters, name)
+    runs: Runs = {system: [] for system in clusters}
     for cluster in clusters.values():
         cluster.create(name, case)
-    for _ in range(args.rounds + 1):
+        measure(clients, cluster, name, case, min(WARM_UP_SECONDS, args.seconds))
+    for index in range(args.rounds):
         for system, cluster in clusters.items():
-            runs[system].append(measure(clients, cluster, name, args.seconds))
+            runs[system].append(measure(clients, cluster, topics[system], case, args.seconds))
+            if runs[system][-1].get("records_per_second", 0) * args.seconds * RECORD_BYTES > 5e8:
+                # Otherwise the rounds would fill the disk.
+                cluster.delete(topics[system])
+                topics[system] = f"{name}-{index}"
+                cluster.create(topics[system], case)
         if case.client == "franz-go":
             os.sync()
             runs.setdefault("floor", []).append(clients.floor(case, args.seconds))
-    for system, (warm_up, *measured) in runs.items():
-        series = {key: [run[key] for run in measured] for key in warm_up}
-        figures = {key: round(statistics.median(values), 1) for key, values in series.items()}
-        ranges = {key: [round(min(values)), round(max(values))] for key, values in series.items()}
-        details: dict[str, object] = {"ranges": ranges}
+    for system, rounds in (runs | ratios(runs)).items():
+        figures = summary(rounds)
         if args.steps and case.producers and system in ("ottla", "floor"):
             load: Callable[[], object] = partial(clients.floor, case, args.seconds)
             nodes = clusters[system].pids if system in clusters else []
             if nodes:
-                load = partial(clients.run, clusters[system], name, case, args.seconds)
+                load = partial(clients.run, clusters[system], topics[system], case, args.seconds)
             servers = [pid for cluster in clusters.values() for pid in cluster.pids]
-            total = figures["node_cpu_us_per_record"]
+            total = statistics.median(run["node_cpu_us_per_record"] for run in rounds)
             os.sync()
-            details["steps"] = attribute(load, nodes, servers, total, clients.folder)
+            figures["steps"] = attribute(load, nodes, servers, total, clients.folder)
         if system in clusters:
             figures["peak_mb"] = round(peak_bytes(clusters[system].pids) / 1e6)
-        print(json.dumps({"case": name, "system": system, **figures, **details}), flush=True)
-    for cluster in clusters.values():
-        cluster.delete(name)
+        print(json.dumps({"case": name, "system": system, **figures}), flush=True)
+    for system, cluster in clusters.items():
+        cluster.delete(topics[system])
+    return runs
 
 
 def delay_syncs(folder: Path, milliseconds: float) -> None:
@@ -223,16 +238,19 @@ def delay_syncs(folder: Path, milliseconds: float) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(prog="bench/defaults/run", description=__doc__)
     parser.add_argument("--ottla", default=HERE.parent.parent / "target/release/ottla")
-    parser.add_argument("--baseline", help="another binary, which takes its turn too")
+    parser.add_argument("--baseline", nargs="+", default=[], help="other binaries to compare with")
     parser.add_argument("--dir", help="where the clusters store their data")
-    parser.add_argument("--cases", nargs="+", choices=CASES, default=list(CASES))
+    parser.add_argument("--cases", nargs="*", choices=CASES, default=list(CASES))
     parser.add_argument("--rounds", type=int, default=5)
-    parser.add_argument("--seconds", type=int, default=6)
+    parser.add_argument("--seconds", type=int, default=30)
+    parser.add_argument("--curve", type=Path, help="also plot latency against throughput here")
     parser.add_argument("--warm-bytes", type=float, default=WARM_BYTES, help="written to Kafka")
     parser.add_argument("--without-kafka", action="store_true")
     parser.add_argument("--steps", action="store_true", help="CPU time by step; see steps.py")
     parser.add_argument("--sync-delay-ms", type=float, help="added to every sync")
     args = parser.parse_args()
+    # Deleted topics must free their space.
+    os.environ["OTTLA_DELETION_GRACE_MS"] = "0"
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(dir=args.dir)))
         if args.sync_delay_ms:
@@ -247,13 +265,15 @@ def main() -> None:
             clusters["kafka"] = Cluster(kafka.addresses, kafka.pids)
             warm(clients, clusters["kafka"], args.warm_bytes)
         clusters["ottla"] = Cluster(*stack.enter_context(OttlaAtKafkaPort(args).servers(folder)))
-        if args.baseline:
-            baseline = OttlaAtKafkaPort(argparse.Namespace(**vars(args) | {"ottla": args.baseline}))
-            (folder / "baseline").mkdir()
-            servers = stack.enter_context(baseline.servers(folder / "baseline"))
-            clusters["baseline"] = Cluster(*servers)
+        for index, path in enumerate(args.baseline, start=1):
+            baseline = OttlaAtKafkaPort(argparse.Namespace(ottla=path))
+            (folder / str(index)).mkdir()
+            servers = stack.enter_context(baseline.servers(folder / str(index)))
+            clusters[f"baseline-{index}"] = Cluster(*servers)
         for name in args.cases:
             compare(clients, clusters, name, args)
+        if args.curve:
+            plot_curve([compare(clients, clusters, name, args) for name in CURVE], args.curve)
 
 
 if __name__ == "__main__":

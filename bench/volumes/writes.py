@@ -7,6 +7,7 @@ they are merged.
 """
 
 import argparse
+import json
 import subprocess
 import tempfile
 import time
@@ -14,7 +15,8 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import compare
-from devices import Volume, metric, report, volume
+from devices import Volume, metric, volume
+from figures import Runs, ratios, summary
 from harness.cluster import Cluster, Node
 from harness.kafka import Kafka
 from harness.tools import binary
@@ -53,7 +55,9 @@ def flush(disks: list[Volume]) -> None:
         sync.wait()
 
 
-def measure(system: str, name: str, clients: compare.Clients, args: argparse.Namespace) -> None:
+def measure(
+    system: str, name: str, clients: compare.Clients, args: argparse.Namespace
+) -> dict[str, float]:
     partitions, load = CASES[name]
     rate = round(load * args.mb * 1e6 / compare.RECORD_BYTES)
     case = compare.Case("java", partitions, 3 if rate else 1, rate, consumes=rate > 0)
@@ -74,15 +78,14 @@ def measure(system: str, name: str, clients: compare.Clients, args: argparse.Nam
         _, writes, written = (a - b for a, b in zip(disks[0].totals(), before, strict=True))
         size = result.completed * compare.RECORD_BYTES
         journal = {it: metric(node, f"journal_{it}") for it in ("checkpoints", "bypasses") if node}
-        report(
-            f"{name} {system}",
-            mb_s=size / seconds / 1e6,
-            data_volume_bytes_per_byte=written / size,
-            data_volume_writes_per_s=writes / seconds,
-            p50_ms=result.p50_ms,
-            p99_ms=result.p99_ms,
+        return {
+            "mb_s": size / seconds / 1e6,
+            "data_volume_bytes_per_byte": written / size,
+            "data_volume_writes_per_s": writes / seconds,
+            "p50_ms": result.p50_ms,
+            "p99_ms": result.p99_ms,
             **journal,
-        )
+        }
 
 
 def main() -> None:
@@ -90,6 +93,7 @@ def main() -> None:
     parser.add_argument("--mb", type=int, default=25, help="bandwidth of a volume, in MB/s")
     parser.add_argument("--iops", type=int, default=600)
     parser.add_argument("--cgroup", action="store_true", help="throttle with cgroups v1")
+    parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=90)
     parser.add_argument("--warm", type=int, default=120, help="seconds of load to warm Kafka up")
     parser.add_argument("--cases", nargs="+", choices=CASES, default=list(CASES))
@@ -98,8 +102,11 @@ def main() -> None:
     clients = compare.Clients(Path(tempfile.gettempdir()))
     try:
         for name in args.cases:
-            for system in args.systems:
-                measure(system, name, clients, args)
+            runs: Runs = {system: [] for system in args.systems}
+            for system in args.rounds * args.systems:
+                runs[system].append(measure(system, name, clients, args))
+            for system, rounds in (runs | ratios(runs)).items():
+                print(json.dumps({"case": name, "system": system, **summary(rounds)}), flush=True)
     finally:
         clients.jvm.kill()
 
