@@ -17,7 +17,7 @@ PARTS = pytest.StashKey[set[str]]()
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--seed", type=int, help="of the randomized tests (default: random)")
-    parser.addoption("--minutes", default=5, type=float, help="of faults with each S3 server")
+    parser.addoption("--minutes", type=float, help="of the tiering (5) or endurance (90) test")
     parser.addoption("--nodes", default=5, type=int, help="in the tiering test")
     parser.addoption("--kube-context", help="use this cluster instead of a disposable one")
     parser.addoption("--kube-image", help="REPOSITORY:TAG of Ottla, for --kube-context")

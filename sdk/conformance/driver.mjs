@@ -61,6 +61,19 @@ if (mode === "produce") {
   const worker = client.worker(topic);
   stopAtEndOfInput(worker);
   await worker.run((job) => report({ value: job.text() }), { concurrency: 4 });
+} else if (mode === "count") {
+  const counters = client.keys(topic);
+  for await (const key of createInterface(process.stdin)) {
+    let value = 0;
+    const updated = counters.update(key, (latest) => {
+      value = Number(latest?.text() ?? 0) + 1;
+      return [{ value: String(value) }];
+    });
+    await updated.then(
+      () => report({ key, value }),
+      (error) => report({ key, error: String(error), indefinite: error.indefinite }),
+    );
+  }
 } else {
   throw new Error(`unknown mode "${mode}": see README.md`);
 }

@@ -22,6 +22,21 @@ def report_delivery(value: str, delivery: ottla.Delivery) -> None:
         report(value=value, error=str(error), indefinite=error.indefinite)
 
 
+def increment(counters: ottla.KeyedTopic, key: str) -> None:
+    value = 0
+
+    def decide(latest: ottla.Record | None) -> list[ottla.ProducerRecord]:
+        nonlocal value
+        value = latest.json() + 1 if latest else 1
+        return [ottla.ProducerRecord(str(value))]
+
+    try:
+        counters.update(key, decide)
+        report(key=key, value=value)
+    except ottla.OttlaError as error:
+        report(key=key, error=str(error), indefinite=error.indefinite)
+
+
 def at_end_of_input(stop: Callable[[], None]) -> None:
     def wait() -> None:
         os.read(0, 1)
@@ -61,5 +76,9 @@ with ottla.Client() as client:
             worker = client.worker(queue)
             at_end_of_input(worker.stop)
             worker.run(lambda job: report(value=job.text()), concurrency=4)
+        case ["count", topic]:
+            counters = client.keys(topic)
+            for key in map(str.strip, sys.stdin):
+                increment(counters, key)
         case _:
             sys.exit(__doc__)

@@ -5,7 +5,7 @@
 use anyhow::{Context as _, bail};
 use ottla_client::processing::exactly_once;
 use ottla_client::{
-    Client, ConsumedBatch, Consumer, Job, Producer, ProducerOptions, ProducerRecord,
+    Client, ClientError, ConsumedBatch, Consumer, Job, Producer, ProducerOptions, ProducerRecord,
 };
 use serde_json::json;
 use std::time::Duration;
@@ -26,6 +26,7 @@ async fn main() -> anyhow::Result<()> {
         |topic: &str, group: &str| Consumer::builder(&client).group(group).subscribe([topic]);
     match Vec::from_iter(arguments.iter().map(String::as_str))[1..] {
         ["produce", topic] => produce(&client.producer(), topic, input).await,
+        ["count", topic] => count(&client, topic, input).await,
         ["consume", topic, group] => {
             let consumer = member(topic, group).build().await?;
             while let Some(it) = tokio::select! {
@@ -79,6 +80,27 @@ async fn main() -> anyhow::Result<()> {
 
 fn record(partition: u32, value: &str) -> ProducerRecord {
     ProducerRecord { partition: Some(partition), ..ProducerRecord::value(value.to_owned()) }
+}
+
+async fn count(client: &Client, topic: &str, mut input: Receiver<String>) -> anyhow::Result<()> {
+    let counters = client.keys(topic);
+    while let Some(key) = input.recv().await {
+        let mut value = 0_u64;
+        let updated = counters.update(key.clone(), |latest| {
+            let text = latest.and_then(|it| it.value.as_deref()).unwrap_or(b"0");
+            value = serde_json::from_slice::<u64>(text)? + 1;
+            anyhow::Ok(vec![ProducerRecord::value(value.to_string())])
+        });
+        let report = match updated.await {
+            Ok(_) => json!({ "key": key, "value": value }),
+            Err(error) => {
+                let it: ClientError = error.downcast()?;
+                json!({ "key": key, "error": it.to_string(), "indefinite": it.is_indefinite() })
+            }
+        };
+        println!("{report}");
+    }
+    Ok(())
 }
 
 async fn produce(

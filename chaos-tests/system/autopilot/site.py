@@ -8,10 +8,11 @@ import shutil
 from contextlib import contextmanager
 from urllib.request import ProxyHandler, build_opener
 
+from system.harness.cli import kafka_login
 from system.harness.cluster import Cluster
 from system.harness.ports import port_of
 from system.harness.process import run
-from system.harness.wait import wait_until
+from system.harness.wait import TIMEOUT, wait_until
 
 MIB = 1 << 20
 DISK_BYTES = 700 * MIB
@@ -56,14 +57,17 @@ def dropping(node, *match):
 
 
 class Site:
-    """Starts three voters. Nodes 4 and 5 are ready to join."""
+    """Starts the voters. The other nodes are ready to join."""
 
-    def __init__(self, directory, stack):
+    def __init__(
+        self, directory, stack, voters=3, size=5, disk_bytes=DISK_BYTES, options=None, binary=None
+    ):
         self.directory, self.certs = directory, directory / "certs"
         self.trusted = directory / "trusted.pem"
-        options = {"tls": "require", "access_control": "on", "tls_ca": self.trusted}
-        options |= {"voters.4": None, "voters.5": None, "metrics_users": ["ANONYMOUS"]}
-        cluster = Cluster(directory, 5, options, host="node-{}.test")
+        options = {"tls": "require", "access_control": "on", **(options or {})}
+        options |= {"tls_ca": self.trusted, "metrics_users": ["ANONYMOUS"]}
+        options |= {f"voters.{node}": None for node in range(voters + 1, size + 1)}
+        self.cluster = cluster = Cluster(directory, size, options, binary, host="node-{}.test")
         self.nodes, self.cli = cluster.nodes, cluster.cli
         self.hosts, self.ips = stack.enter_context(hosts_file(directory / "hosts")), {}
         self.create_ca()
@@ -73,14 +77,14 @@ class Site:
             self.assign_ip(node, f"127.0.1.{node.id}")
             disk, image = (node.config.with_name(it) for it in ("disk", "disk.img"))
             disk.mkdir()
-            run("mkfs.ext4", "-qm0", image, f"{DISK_BYTES // MIB}M")
+            run("mkfs.ext4", "-qm0", image, f"{disk_bytes // MIB}M")
             run("mount", "-o", "loop", image, disk)
             stack.callback(run, "umount", disk)
             stack.callback(node.kill)
             node.data = node.options["data_dir"] = disk / "data"
             node.options["tls_certificate"] = self.certs / f"node-{node.id}.pem"
             node.options["tls_key"] = self.certs / f"node-{node.id}.key"
-        for voter in (1, 2, 3):
+        for voter in range(1, voters + 1):
             self.nodes[voter].start()
         self.cli.env["OTTLA_TLS_CA"] = str(self.trusted)
         self.as_node("user", "create", "admin", "--superuser", "--new-password-file=-")
@@ -91,11 +95,7 @@ class Site:
             "bootstrap.servers": cluster.kafka,
             "socket.timeout.ms": 10_000,
             "log_level": 0,
-            "security.protocol": "SASL_SSL",
-            "ssl.ca.location": str(self.trusted),
-            "sasl.mechanism": "SCRAM-SHA-512",
-            "sasl.username": "shop",
-            "sasl.password": PASSWORD,
+            **kafka_login(self.cli.env | {"OTTLA_USER": "shop"}),
         }
 
     def assign_ip(self, node, ip):
@@ -122,6 +122,16 @@ class Site:
             self.cli(
                 "certs", "node", f"node-{node.id}", "--host", node.host, "--dir", self.certs, *flags
             )
+
+    def running(self):
+        return [it for it in self.nodes.values() if it.process and it.process.poll() is None]
+
+    def retire_disk(self, node):
+        wait_until(
+            "the retirement of the disk",
+            lambda: self.cli.run("cluster", "replace-disk", node.id, status=None).returncode == 0,
+            interval=1,
+        )
 
     def partitions(self, topic):
         return self.cli.json("topic", "describe", topic)["partitions"]
@@ -151,13 +161,13 @@ class Site:
             interval=1,
         )
 
-    def settle(self):
+    def settle(self, timeout=TIMEOUT):
         def is_idle():
             status = self.cli.json("cluster", "autopilot")
             return not status["moves"] and not status["balance_obstacle"]
 
-        wait_until("no conditions", self.conditions, [], interval=1)
-        wait_until("zero moves", is_idle, interval=1)
+        wait_until("no conditions", self.conditions, [], timeout=timeout, interval=2)
+        wait_until("zero moves", is_idle, timeout=timeout, interval=2)
 
 
 def leave_free(node, free_bytes):

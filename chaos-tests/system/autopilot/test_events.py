@@ -149,13 +149,8 @@ def test_a_disk_is_replaced(site):
     node = site.nodes[2]
     node.stop()
     shutil.rmtree(node.data)
-    wait_until(
-        "the retirement of the disk",
-        lambda: site.cli.run("cluster", "replace-disk", 2, status=None).returncode == 0,
-        interval=1,
-    )
-    run(node.binary, "node", "format", "--config", node.config, "--join")
-    node.start()
+    site.retire_disk(node)
+    node.start("--join")
     site.settle()
     assert longest_wait(site) <= FAILOVER
 

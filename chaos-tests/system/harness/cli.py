@@ -12,6 +12,19 @@ from .process import LineProcess, run
 from .wait import TIMEOUT, wait_until
 
 
+def kafka_login(env: Mapping[str, str]) -> dict[str, str]:
+    """Translates the command's login, if it has one, into librdkafka's options."""
+    if "OTTLA_USER" not in env:
+        return {}
+    return {
+        "security.protocol": "SASL_SSL",
+        "ssl.ca.location": env["OTTLA_TLS_CA"],
+        "sasl.mechanism": "SCRAM-SHA-512",
+        "sasl.username": env["OTTLA_USER"],
+        "sasl.password": env["OTTLA_PASSWORD"],
+    }
+
+
 @dataclass
 class Cli:
     """Runs commands against the cluster that `env` names, and appends their output to `log`."""

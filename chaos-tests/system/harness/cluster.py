@@ -35,14 +35,14 @@ class Node:
             "kafka_listen": self.kafka,
         }
 
-    def start(self) -> None:
+    def start(self, *format_flags: str) -> None:
         """Formats a new node. Returns once it listens, which does not need a quorum."""
         options = ((name, value) for name, value in self.options.items() if value is not None)
         lines = (f"{name} = {json.dumps(value, default=str)}\n" for name, value in options)
         self.config.write_text("".join(lines))
         command = [*self.prefix, self.binary, "node"]
         if not self.data.exists():
-            run(*command, "format", "--config", self.config)
+            run(*command, "format", "--config", self.config, *format_flags)
         self.process = Process([*command, "--config", self.config], self.log, self.env)
         self.process.wait_ready(lambda: is_listening(port_of(self.http), self.host))
 

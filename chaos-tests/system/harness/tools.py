@@ -32,6 +32,12 @@ def binary(package: str = "ottla", *, example: str = "", release: bool = False) 
     return directory / "examples" / example if example else directory / package
 
 
+def released(revision: str, *flags: str) -> Path:
+    """Builds `ottla` of an earlier release."""
+    built = run(ROOT / "chaos-tests/release-before", *flags, revision, timeout=BUILD_TIMEOUT)
+    return Path(built.stdout.strip())
+
+
 @functools.cache
 def conda(tool: str) -> Path:
     """Returns a program whose version .ci/conda-run pins."""

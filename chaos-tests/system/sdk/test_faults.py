@@ -1,10 +1,8 @@
 """Runs each client's driver through faults. See sdk/conformance/README.md."""
 
 import contextlib
-import json
 import os
 import signal
-import sys
 import time
 from random import Random
 
@@ -13,21 +11,13 @@ import pytest
 from system.deploy.sandbox import Sandbox
 from system.harness.cluster import Cluster
 from system.harness.loop import Loop
-from system.harness.process import LineProcess, run
-from system.harness.tools import ROOT, binary
+from system.harness.tools import binary
 from system.harness.wait import wait_until
-from system.sdk.test_typescript import driver as typescript_driver
+from system.sdk.drivers import DRIVERS, PARTITIONS, Sender, by_partition, reports, spawn
 
 pytestmark = pytest.mark.sdk
 
-DRIVERS = {
-    "python": lambda: [sys.executable, ROOT / "sdk/conformance/driver.py"],
-    "rust": lambda: [binary("ottla-chaos", example="conformance_driver")],
-    "typescript": typescript_driver,
-}
-PARTITIONS = 4
-
-# A copier commits each record on its own, so on a busy machine it is slower than the producer.
+# On a busy machine, the producer would otherwise outrun the readers.
 MAX_BACKLOG = 300
 
 
@@ -39,20 +29,16 @@ class Workload:
         for topic in "in", "out":
             self.cli("topic", "create", topic, "--partitions", PARTITIONS)
         self.cli("queue", "set", "in", "--lease=10s", "--max-deliveries=100")
-        self.consumers, self.workers, self.sent_at, self.results = [], [], [], []
-        self.producer = self.spawn("produce", "in")
+        self.consumers, self.workers = [], []
+        self.sender = Sender(self.spawn("produce", "in"))
         self.teams = [self.start_team(number) for number in range(2)]
         self.send_limit = MAX_BACKLOG
         self.loop = Loop(self.send, interval=0.05)
         stack.callback(self.loop.stop)
 
     def spawn(self, *arguments):
-        env = self.cli.env | {"PYTHONPATH": os.pathsep.join(sys.path)}
-        process = LineProcess(
-            [*self.driver, *arguments], self.cli.log.with_name(f"{arguments[0]}.log"), env
-        )
-        self.stack.callback(process.kill)
-        return process
+        log = self.cli.log.with_name(f"{arguments[0]}.log")
+        return spawn(self.stack, [*self.driver, *arguments], log, self.cli.env)
 
     def start_team(self, number):
         self.consumers.append(self.spawn("consume", "in", "readers"))
@@ -64,36 +50,22 @@ class Workload:
         ]
 
     def send(self):
-        number = len(self.sent_at)
-        if number < self.send_limit:
-            self.sent_at.append(time.monotonic_ns())
-            self.producer.send([f"{number % PARTITIONS} {number}"])
-        self.collect()
-
-    def collect(self):
-        self.results += [
-            (json.loads(line), time.monotonic_ns())
-            for line in self.producer.lines[len(self.results) :]
-        ]
+        if len(self.sender) < self.send_limit:
+            self.sender.send()
+        self.sender.collect()
 
     def stored(self, topic):
-        found = self.cli.records(topic, "--isolation=read-committed")
-        return [
-            [[it["offset"], it["value"]] for it in found if it["partition"] == partition]
-            for partition in range(PARTITIONS)
-        ]
+        return by_partition(self.cli.records(topic, "--isolation=read-committed"))
 
     def wait_for_progress(self, ahead=5 * PARTITIONS):
         """Waits until all records so far, and some more, were read, worked on and copied."""
-        expected = set(map(str, range(len(self.sent_at) + ahead)))
+        expected = set(map(str, range(len(self.sender) + ahead)))
         self.send_limit = len(expected) + MAX_BACKLOG
 
         def missing(processes):
             for process in self.teams[0] + self.teams[1]:
                 process.check_running()
-            return len(
-                expected - {json.loads(line)["value"] for it in processes for line in it.lines[:]}
-            )
+            return len(expected - {it["value"] for it in reports(*processes)})
 
         wait_until("unread records", lambda: missing(self.consumers), 0)
         wait_until("unfinished jobs", lambda: missing(self.workers), 0)
@@ -103,52 +75,6 @@ class Workload:
             0,
             interval=1,
         )
-
-    def history(self):
-        def operation(process, start, end, call, outcome="ok"):
-            start, end = start - self.sent_at[0], end - self.sent_at[0]
-            return {
-                "op": {
-                    "process": process,
-                    "start": start,
-                    "end": end,
-                    "outcome": outcome,
-                    "call": call,
-                }
-            }
-
-        yield {
-            "run": {
-                "format": 1,
-                "name": "sdk",
-                "no_gaps": True,
-                "all_kept": True,
-                "ordered_sends": True,
-            }
-        }
-        for result, end in self.results:
-            number = int(result["value"])
-            send = {
-                "key": str(number % PARTITIONS),
-                "value": result["value"],
-                "offset": result.get("offset"),
-            }
-            outcome = "ok" if "offset" in result else "info" if result["indefinite"] else "fail"
-            yield operation("producer", self.sent_at[number], end, {"send": send}, outcome)
-        end = time.monotonic_ns()
-        # Drivers do not report rebalances, so each record counts as read by a new process.
-        for index, it in enumerate(
-            json.loads(line) for one in self.consumers for line in one.lines
-        ):
-            yield operation(
-                f"consumer-{index}",
-                self.sent_at[0],
-                end,
-                {"poll": {it["partition"]: [[it["offset"], it["value"]]]}},
-            )
-        yield {"final": {"at": end + 1 - self.sent_at[0]}}
-        yield operation("final", end + 2, end + 3, {"assign": list(map(str, range(PARTITIONS)))})
-        yield operation("final", end + 4, end + 5, {"poll": dict(enumerate(self.stored("in")))})
 
 
 @contextlib.contextmanager
@@ -164,7 +90,9 @@ def frozen(*processes):
 def test_a_client_through_faults(language, tmp_path, stack, seed):
     if os.geteuid() != 0:
         pytest.skip("network namespaces need root")
-    driver, checker = DRIVERS[language](), binary("ottla-chaos")
+    # The sandbox has no route to the package registries.
+    driver = DRIVERS[language]()
+    binary("ottla-chaos")
     cluster = Cluster(tmp_path, host="10.0.0.{}")
     sandbox = stack.enter_context(contextlib.closing(Sandbox({})))
     sandbox.create_networks()
@@ -205,11 +133,9 @@ def test_a_client_through_faults(language, tmp_path, stack, seed):
     load.wait_for_progress()
     load.loop.stop()
     load.wait_for_progress(ahead=0)
-    assert [it.finish() for it in (load.producer, *load.teams[0], *load.teams[1])] == [0] * 7
-    load.collect()
-    assert len(load.results) == len(load.sent_at)
-    (tmp_path / "history.jsonl").write_text("".join(f"{json.dumps(it)}\n" for it in load.history()))
-    print(run(checker, "check", tmp_path / "history.jsonl").stdout)
+    assert [it.finish() for it in (load.sender.process, *load.teams[0], *load.teams[1])] == [0] * 7
+    consumed = reports(*load.consumers)
+    load.sender.check(tmp_path / "history.jsonl", consumed, load.stored("in"), all_kept=True)
     original, copy = (
         [[value for _, value in part] for part in load.stored(it)] for it in ("in", "out")
     )

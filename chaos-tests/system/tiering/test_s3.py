@@ -29,7 +29,7 @@ def run_for(process, seconds):
 @pytest.mark.parametrize("server", [Minio, Garage])
 def test_topics_survive_faults_of_nodes_and_store(server, tmp_path, stack, seed, pytestconfig):
     """The run fails unless records were evicted, so its final reads come from the bucket."""
-    minutes, nodes = pytestconfig.getoption("minutes"), pytestconfig.getoption("nodes")
+    minutes, nodes = pytestconfig.getoption("minutes") or 5, pytestconfig.getoption("nodes")
     command = [binary("ottla-chaos", release=True), "process", "--loopback", "--tiered"]
     command += ["--minutes", minutes, "--nodes", nodes, "--seed", seed]
     keys = tmp_path / "bucket.keys"

@@ -1,5 +1,7 @@
 """Each class creates one kind of state. `check` verifies and uses it; `finish` ends it."""
 
+import functools
+
 import ottla
 from confluent_kafka import (
     Consumer,
@@ -9,6 +11,7 @@ from confluent_kafka import (
     TopicPartition,
 )
 
+from system.harness.cli import kafka_login
 from system.harness.cluster import Cluster
 from system.harness.wait import TIMEOUT, wait_until
 
@@ -28,7 +31,16 @@ class State:
         self.stack, self.directory, self.written = stack, directory / name, []
         self.directory.mkdir()
         self.kafka = {"bootstrap.servers": cluster.kafka, "reconnect.backoff.max.ms": 500}
+        self.kafka |= kafka_login(self.cli.env)
         self.create()
+
+    @functools.cached_property
+    def client(self):
+        ca, user, password = (
+            self.cli.env.get(f"OTTLA_{it}") for it in ("TLS_CA", "USER", "PASSWORD")
+        )
+        login = ottla.Credentials(ca=ca, user=user, password=password, tls=bool(ca))
+        return self.stack.enter_context(ottla.Client(self.cluster.bootstrap, credentials=login))
 
     def create(self):
         options = (f"--config={option}" for option in self.topic_options)
@@ -104,9 +116,7 @@ class Transactions(State):
 
 class Queue(State):
     def join(self):
-        return self.stack.enter_context(ottla.Client(self.cluster.bootstrap)).worker(
-            self.name, topics=[self.name]
-        )
+        return self.client.worker(self.name, topics=[self.name])
 
     def work(self):
         with self.join() as worker:
@@ -241,8 +251,35 @@ class Keys(State):
             assert self.cli.run(*enable, status=None).returncode != 0
             return
         self.cli(*enable)
-        with ottla.Client(self.cluster.bootstrap) as client:
-            assert [it.text() for it in client.keys(self.name).history("a")] == self.written
+        assert [it.text() for it in self.client.keys(self.name).history("a")] == self.written
 
 
-KINDS = (Offsets, Transactions, Lease, Binding, Redrive, User, Mirror, Tiered, Keys)
+class Deleted(State):
+    level = 6
+
+    def create(self):
+        super().create()
+        self.write()
+        self.cli("topic", "delete", self.name)
+
+    def check(self):
+        assert self.name in self.cli("topic", "list", "--deleted").split()
+
+    def finish(self):
+        self.cli("topic", "restore", self.name)
+        super().finish()
+
+
+class Quota(State):
+    """An option of the cluster."""
+
+    def create(self):
+        super().create()
+        self.cli("cluster", "config", "--set=client_quotas=limited:producer_byte_rate=100000")
+
+    def check(self):
+        self.write("--client-id=limited")
+        assert "limited:producer_byte_rate=100000" in self.cli("cluster", "config")
+
+
+KINDS = (Offsets, Transactions, Lease, Binding, Redrive, User, Mirror, Tiered, Keys, Deleted, Quota)

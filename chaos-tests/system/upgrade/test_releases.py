@@ -1,6 +1,5 @@
 """Upgrades a released cluster under load, rolls it back, upgrades it again and raises its level."""
 
-from pathlib import Path
 from threading import Timer
 from time import monotonic
 
@@ -9,7 +8,6 @@ import pytest
 from system.harness import tools
 from system.harness.cluster import Cluster
 from system.harness.ports import reserve_ports
-from system.harness.process import run
 from system.harness.wait import wait_until
 
 from .load import Load
@@ -20,11 +18,6 @@ RELEASES = {"6479a63a": 6, "ebea149": 5, "8fab3b9": 4}
 JOURNAL_LEVEL = TIERING_LEVEL = 5
 RESTORE_LEVEL = 6
 TIMEOUT = 1800
-
-
-def build(release):
-    built = run(tools.ROOT / "chaos-tests/release-before", release, timeout=None)
-    return Path(built.stdout.strip())
 
 
 def feature_level(cluster):
@@ -77,7 +70,7 @@ def enable_logins(node):
 @pytest.mark.parametrize(("release", "level"), RELEASES.items())
 def test_upgrade_and_rollback(release, level, tmp_path, stack):
     deadline = monotonic() + TIMEOUT
-    old, new = build(release), tools.binary()
+    old, new = tools.released(release), tools.binary()
     (tmp_path / "bucket").mkdir()
     tiering = {
         "remote_storage_url": f"file://{tmp_path}/bucket",
@@ -135,7 +128,7 @@ def test_upgrade_and_rollback(release, level, tmp_path, stack):
 @pytest.mark.timeout(TIMEOUT)
 @pytest.mark.parametrize("release", RELEASES)
 def test_an_old_coordinator_keeps_leases_when_a_new_node_stops(release, tmp_path, stack):
-    cluster = stack.enter_context(Cluster(tmp_path, binary=build(release)))
+    cluster = stack.enter_context(Cluster(tmp_path, binary=tools.released(release)))
     node = cluster.nodes[1]
     node.stop()
     node.binary = cluster.cli.binary = tools.binary()
@@ -151,7 +144,7 @@ def test_an_old_coordinator_keeps_leases_when_a_new_node_stops(release, tmp_path
 @pytest.mark.upgrade
 @pytest.mark.timeout(TIMEOUT)
 def test_restores_and_moves_work_before_the_level_is_raised(tmp_path):
-    with Cluster(tmp_path, binary=build("6479a63a")) as cluster:
+    with Cluster(tmp_path, binary=tools.released("6479a63a")) as cluster:
         cli, lines = cluster.cli, "".join(f"{n:01000}\n" for n in range(8000))
         cli("topic", "create", "t", "--replication-factor=1")
         cli("produce", "t", "--compression=none", stdin=lines)

@@ -105,8 +105,9 @@ fn cargo_run_and_cargo_test_enable_the_same_features() {
     let (run, test) = (packages("--edges=no-dev"), packages("--workspace"));
     assert!(run.len() > 100, "{run:?}");
     assert_none(
-        run.difference(&test)
-            .map(|it| format!("tests enable more features of {it}: add them to chaos-tests/features")),
+        run.difference(&test).map(|it| {
+            format!("tests enable more features of {it}: add them to chaos-tests/features")
+        }),
     );
 }
 

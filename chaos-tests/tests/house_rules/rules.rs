@@ -183,7 +183,7 @@ pub(crate) const DEPENDENCIES: Table = &[
         ],
     ),
     ("chaos-tests/features", &[]),
-("cli/backup", &["client", "commitlog", "host", "proto"]),
+    ("cli/backup", &["client", "commitlog", "host", "proto"]),
     (
         "cli",
         &[

@@ -6,7 +6,8 @@ mod bodies;
 use std::path::Path;
 
 fn corpus(target: &str) -> Vec<Vec<u8>> {
-    let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../chaos-tests/fuzz/corpus").join(target);
+    let dir =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../chaos-tests/fuzz/corpus").join(target);
     let inputs: Vec<Vec<u8>> = std::fs::read_dir(&dir)
         .unwrap_or_else(|error| panic!("{}: {error}", dir.display()))
         .map(|entry| std::fs::read(entry.expect("an entry").path()).expect("a file"))
