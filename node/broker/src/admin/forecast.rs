@@ -8,8 +8,10 @@ const AVERAGE_HOURS: f64 = 24.0;
 /// A forecast reaches at most this many times as far as the observation, so that a burst is no trend.
 const EXTRAPOLATION: f64 = 48.0;
 const HORIZON_HOURS: u32 = 14 * 24;
+/// The most space that a log reserves beyond its size, which looks like the growth of other files.
+const RESERVED_BYTES: f64 = 1024.0 * 1024.0;
 
-/// `None` stands for everything on the disk that is not a log.
+/// `None` stands for everything on the disk that is neither a log nor the journal.
 pub(super) type Sizes = BTreeMap<Option<PartitionId>, u64>;
 
 #[derive(Default)]
@@ -41,8 +43,10 @@ impl Growth {
 
     /// Bytes per hour, the fastest first.
     pub(super) fn rates(&self) -> Vec<(Option<TopicId>, f64)> {
-        let mut rates =
-            Vec::from_iter(self.added.iter().map(|(topic, it)| (*topic, it / self.hours)));
+        let reserved = self.sizes.keys().flatten().count() as f64 * RESERVED_BYTES;
+        let mut rates = Vec::from_iter(self.added.iter().map(|(topic, added)| {
+            (*topic, if topic.is_some() { *added } else { added - reserved } / self.hours)
+        }));
         rates.sort_by(|a, b| b.1.total_cmp(&a.1));
         rates
     }
@@ -84,6 +88,18 @@ mod tests {
         assert_eq!(growth.rates()[0].0, TopicId::from_wire(&[2; 16]));
         assert_eq!(growth.hours_until_full(995, |_| Some(99.0)), None);
         assert_eq!(growth.hours_until_full(4000, |_| None), None);
+    }
+
+    #[test]
+    fn other_files_count_beyond_what_logs_reserve() {
+        for (mebibytes, expected) in [(10, None), (20, Some(10))] {
+            let mut growth = observe(0, |_| vec![0; 10]);
+            growth.sizes.insert(None, 0);
+            let mut sizes = growth.sizes.clone();
+            sizes.insert(None, mebibytes << 20);
+            growth.sample(sizes, 1.0);
+            assert_eq!(growth.hours_until_full(99 << 20, |_| None), expected);
+        }
     }
 
     #[test]

@@ -69,12 +69,14 @@ impl Monitors {
                             .map(|it| (Some(it.id), it.bytes)),
                     );
                     let space = disk.space?;
-                    sizes.insert(
-                        None,
-                        space
-                            .total
-                            .saturating_sub(space.free + disk.log_bytes + disk.set_aside_bytes),
-                    );
+                    // The journal grows quickly under load, but only up to its limit.
+                    let journal = if disk.activity.has_journal_volume {
+                        0
+                    } else {
+                        disk.activity.journal_bytes
+                    };
+                    let known = space.free + disk.log_bytes + disk.set_aside_bytes + journal;
+                    sizes.insert(None, space.total.saturating_sub(known));
                     let growth = growth.entry(index).or_default();
                     growth.sample(sizes, hours);
                     forecast(&image, &disk, growth)
@@ -138,9 +140,7 @@ fn forecast(image: &Image, disk: &DiskStatus, growth: &Growth) -> Option<HealthC
     })?;
     let fastest =
         growth.rates().into_iter().take(NAMED_TOPICS).filter(|it| it.1 > 0.0).map(|(id, rate)| {
-            let name = id
-                .and_then(|id| image.topics.get(&id))
-                .map_or("the journal and other files", |it| &it.name);
+            let name = id.and_then(|id| image.topics.get(&id)).map_or("other files", |it| &it.name);
             format!("{name} ({:.1} MiB/h)", rate / MIB)
         });
     let when =
