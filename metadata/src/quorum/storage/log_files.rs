@@ -27,7 +27,7 @@ const CACHE_BYTES: usize = 4 * 1024 * 1024;
 
 /// Segment size of the Raft log. Only whole segments are purged, so this bounds the disk space
 /// used beyond the entries that are needed.
-const SEGMENT_BYTES: u64 = 16 * 1024 * 1024;
+const SEGMENT_BYTES: u64 = 1024 * 1024;
 
 /// Bytes read from disk at a time.
 const READ_BYTES: usize = 4 * 1024 * 1024;
