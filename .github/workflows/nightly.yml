@@ -30,7 +30,7 @@ jobs:
     uses: ./.github/workflows/run.yml
     with:
       command: .ci/long ${{ matrix.part }}
-      minutes: 90
+      minutes: ${{ matrix.part == 'endurance' && 210 || 90 }}
 
   arm:
     runs-on: ubuntu-24.04-arm

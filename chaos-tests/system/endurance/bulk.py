@@ -49,7 +49,8 @@ class Bulk:
             self.latencies.append((now, time.monotonic() - now))
 
         value = HEADER.pack(self.schema_id, self.sent) + PADDING
-        key = str(offset % KEYS_PER_PARTITION)
+        # Sizes differ, or all partitions would fill their segments at the same time.
+        key = str(offset % KEYS_PER_PARTITION).zfill(4 * partition)
         self.producer.produce(self.topic, value, key, partition, on_delivery=delivered)
         self.sent += 1
 

@@ -57,7 +57,8 @@ def start_applications(site, stack, drivers, java):
         *(Pipeline(site, stack, *it) for it in (drivers | {"java": java}).items()),
     ]
     rest = PARTITIONS - sum(it["partitions"] for it in site.cli.json("topic", "list")["topics"])
-    return [Bulk(site, stack, "shop.wide", rest, topics.EXPIRING, per_second=50), *others]
+    options = (*topics.EXPIRING, "segment.bytes=48KiB")
+    return [Bulk(site, stack, "shop.wide", rest, options, per_second=50), *others]
 
 
 def upgrade(site, binary, verify):
