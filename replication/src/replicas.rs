@@ -81,7 +81,7 @@ const MAX_TOLD_RECORDS: usize = 1_000;
 #[derive(Clone)]
 pub struct Replicas {
     context: Arc<Context>,
-    /// The task that starts partitions. It ends before they do.
+    /// The tasks that start partitions and store their watermarks. They end before the partitions.
     manager: TaskTracker,
     produce_memory: Arc<Budget>,
     /// For partitions with little in flight, while a slow disk or a large batch holds the rest.
@@ -154,6 +154,7 @@ impl Replicas {
         });
         let manager = TaskTracker::new();
         manager.spawn(manager::run(Arc::clone(&context), on_disk));
+        manager.spawn(watermarks::run(Arc::clone(&context)));
         manager.close();
         context.tasks.spawn(isr_proposals::run(Arc::clone(&context)));
         context.tasks.spawn(offline_replicas::run(Arc::clone(&context)));
@@ -162,7 +163,6 @@ impl Replicas {
         context.tasks.spawn(usage_reports::run(Arc::clone(&context)));
         context.tasks.spawn(integrity::run(Arc::clone(&context)));
         context.tasks.spawn(stalls::run(Arc::clone(&context)));
-        context.tasks.spawn(watermarks::run(Arc::clone(&context)));
         context.tasks.spawn(maintenance::run(Arc::clone(&context)));
         if watch_disks {
             context.tasks.spawn(disks::run(Arc::clone(&context)));

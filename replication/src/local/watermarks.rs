@@ -109,16 +109,13 @@ pub(crate) fn load(vfs: &dyn Vfs, dir: &Path) -> HashMap<PartitionId, Watermark>
     }
 }
 
-/// Writes the file at intervals until the node stops.
+/// Writes the file at intervals until the node stops. A write in flight is awaited, because it
+/// shares its temporary file with the write at shutdown.
 pub(crate) async fn run(context: Arc<Context>) {
-    let work = async {
-        let mut written = String::new();
-        loop {
-            tokio::time::sleep(WRITE_EVERY).await;
-            written = store(&context, written).await;
-        }
-    };
-    context.stop.run_until_cancelled(work).await;
+    let mut written = String::new();
+    while context.stop.run_until_cancelled(tokio::time::sleep(WRITE_EVERY)).await.is_some() {
+        written = store(&context, written).await;
+    }
 }
 
 /// Writes the file unless its content would equal `written`. Returns the content that the file

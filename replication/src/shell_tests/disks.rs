@@ -1,13 +1,17 @@
 //! Disks that fail, fill up and lose power; logs that are deleted, and logs that must not be.
 
 use super::cluster::{PATIENCE, Three, values_of};
+use crate::local::watermarks;
 use crate::{Acks, Limits, LocalPartition};
+use ottla_commitlog::checkpoint;
 use ottla_commitlog::vfs::{Fault, FaultRule, Operation};
 use ottla_metadata::controller::Command;
 use ottla_metadata::image::Image;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{NodeId, PartitionId};
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, interval, timeout};
 
 /// All three nodes lose power at once, and every disk loses what was not synced. No
 /// acknowledged record is missing afterwards.
@@ -41,6 +45,37 @@ async fn acknowledged_records_survive_a_power_loss_of_all() {
         assert_eq!(read.last().map(String::as_str), Some("seven"), "seed {seed}");
         three.end().await;
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[expect(clippy::await_holding_lock, reason = "the lock makes the disk hang")]
+async fn a_shutdown_waits_for_a_write_of_the_watermarks() {
+    let mut three = Three::start(Limits::default()).await;
+    let id = three.quorum.create_topic("t", &[]);
+    let leader = three.quorum.leader(id);
+    let (node, machine) = (three.take(leader), three.machine(leader));
+    let temporary = machine.path().join(format!("{}.tmp", watermarks::FILE));
+    let in_flight = || checkpoint::read(&machine.vfs, &temporary).ok().flatten();
+    let syncs = machine.vfs.hang_syncs(temporary.clone());
+    {
+        let hanging = syncs.lock();
+        node.produce("t", "one").await.expect("acknowledged");
+        let (mut polls, deadline) =
+            (interval(Duration::from_millis(100)), Instant::now() + PATIENCE);
+        while in_flight().is_none() {
+            assert!(polls.tick().await < deadline);
+        }
+        let before = in_flight();
+        node.produce("t", "two").await.expect("acknowledged");
+        let mut shutdown = std::pin::pin!(node.replicas.shutdown());
+        timeout(polls.period(), &mut shutdown).await.expect_err("the disk hangs");
+        assert_eq!(in_flight(), before);
+        drop(hanging);
+        shutdown.await.expect("clean");
+    }
+    assert_eq!(watermarks::load(&machine.vfs, machine.path())[&id].offset, 2);
+    node.die().await;
+    three.end().await;
 }
 
 /// A value whose write syncs its segment.
