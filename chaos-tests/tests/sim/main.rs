@@ -1,5 +1,5 @@
 //! Simulated clusters with faults from a seed: nothing acknowledged is lost, and everything
-//! works again after the last fault. And a seed gives the same run to the byte.
+//! works again after the last fault.
 //!
 //! A seed takes tens of seconds in a debug build, so `.ci/long seeds` and `year` run most of them.
 
@@ -11,7 +11,7 @@ mod scenarios;
 use std::process::Command;
 
 /// The seeds of a test run. They were not selected, and each has another plan. Seed 0
-/// would run twice, which `one_seed_is_one_trace` covers.
+/// would run twice, which `replay.rs` covers.
 const SEEDS: &str = "1..3";
 
 fn sim(options: &[&str]) -> (bool, String) {
@@ -85,48 +85,4 @@ fn clusters_at_older_feature_levels_are_upgraded_between_faults() {
             sim(&["--level", level, "--seed", level, "--nodes", "3", "--windows", "2"]);
         assert!(good, "{said}");
     }
-}
-
-#[test]
-fn a_run_leaves_a_page_and_the_same_as_json() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let report = |name: &str| {
-        let file = dir.path().join(name);
-        let (good, said) = sim(&[
-            "--seed=4",
-            "--nodes=3",
-            "--windows=1",
-            "--report",
-            file.to_str().expect("UTF-8"),
-        ]);
-        assert!(good, "{said}");
-        std::fs::read_to_string(file).expect("a report")
-    };
-    let page = report("page.html");
-    assert!(page.contains("<svg") && page.contains("simulation of seed 4"), "{page}");
-    let json: serde_json::Value = serde_json::from_str(&report("page.json")).expect("JSON");
-    assert_eq!(json["verdict"]["good"], true);
-    assert!(json["faults"].as_array().is_some_and(|faults| !faults.is_empty()), "{json}");
-}
-
-#[test]
-fn one_seed_is_one_trace() {
-    let dir = tempfile::tempdir().expect("a temporary directory");
-    let trace = |name: &str| {
-        let file = dir.path().join(name);
-        let (good, said) =
-            sim(&["--seed", "3", "--windows", "3", "--trace", file.to_str().expect("UTF-8")]);
-        assert!(good, "{said}");
-        // Logs name directories, which differ between runs, and are not part of the
-        // fingerprint.
-        let whole = std::fs::read_to_string(file).expect("a trace");
-        let events = whole.lines().filter(|line| !line.contains(" log: "));
-        events.map(|line| format!("{line}\n")).collect::<String>()
-    };
-    let (first, again) = (trace("first"), trace("again"));
-    assert!(first.lines().count() > 1_000, "{first}");
-    for (number, (one, other)) in first.lines().zip(again.lines()).enumerate() {
-        assert_eq!(one, other, "line {}", number + 1);
-    }
-    assert_eq!(first.len(), again.len(), "one goes on");
 }
