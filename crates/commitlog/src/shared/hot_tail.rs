@@ -82,6 +82,14 @@ struct Queue {
 /// Numbers ascend; each run begins where the previous one ends.
 type Runs = VecDeque<(u64, Run)>;
 
+/// Frees the unused slots of a tail. The budget does not count them, so a log that was once busy
+/// would otherwise keep megabytes.
+fn shrink(runs: &mut Runs) {
+    if runs.capacity() > 4 * runs.len().max(1) {
+        runs.shrink_to(2 * runs.len());
+    }
+}
+
 pub(crate) struct Tail {
     all: Arc<HotTail>,
     runs: Arc<Mutex<Runs>>,
@@ -136,6 +144,7 @@ impl Queue {
             return None;
         }
         let (_, run) = runs.pop_front()?;
+        shrink(&mut runs);
         self.release(&run);
         Some(run)
     }
@@ -167,6 +176,7 @@ impl Tail {
                     queue.release(&old);
                     gone.push(old);
                 }
+                shrink(&mut runs);
             }
             if run.cost > budget {
                 continue;
@@ -192,6 +202,7 @@ impl Tail {
         while let Some((_, run)) = runs.pop_back_if(|(_, run)| run.next > end) {
             queue.release(&run);
         }
+        shrink(&mut runs);
     }
 
     /// Drops every run that begins below `end`: the files have other contents there now.
@@ -201,6 +212,7 @@ impl Tail {
         while let Some((_, run)) = runs.pop_front_if(|(_, run)| run.base < end) {
             queue.release(&run);
         }
+        shrink(&mut runs);
     }
 
     /// Whole batches from the one that holds `from` on, as a read of the file would return

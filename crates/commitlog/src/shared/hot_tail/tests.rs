@@ -70,6 +70,25 @@ fn a_smaller_budget_holds_at_once_and_a_larger_one_from_then_on() {
 }
 
 #[test]
+fn a_log_that_was_busy_frees_its_slots() {
+    let runs = Vec::from_iter((0..1000).map(|base| run(base, &[1])));
+    let removals: [&dyn Fn(&Tail); 4] = [
+        &|tail| HotTail::tail(&tail.all).push(runs[1..].to_vec()),
+        &|tail| tail.push([run(2000, &[1])]),
+        &|tail| tail.truncate(1),
+        &|tail| tail.forget_below(999),
+    ];
+    for (index, remove) in removals.into_iter().enumerate() {
+        let tail = HotTail::tail(&HotTail::new(1000 * cost(&runs[0]) as usize));
+        tail.push(runs.clone());
+        remove(&tail);
+        let left = tail.runs.lock();
+        assert_eq!(left.len(), 1, "removal {index}");
+        assert!(left.capacity() <= 4, "removal {index} left {} slots", left.capacity());
+    }
+}
+
+#[test]
 fn void_entries_do_not_pile_up() {
     let all = HotTail::new(1 << 20);
     let tail = HotTail::tail(&all);
