@@ -293,6 +293,11 @@ impl Bucket {
         Ok(key_id)
     }
 
+    /// Every upload supersedes a manifest, and these would displace the indexes that readers need.
+    pub(crate) fn evict_manifest(&self, id: PartitionId, superseded: ObjectId) {
+        self.lists.evict(&(names::object(id, superseded, Kind::Manifest), 0));
+    }
+
     /// The part with which [`Cache`] loads a `T`.
     fn download<T: Send + Sync + 'static, F: Future<Output = Result<T>> + Send + 'static>(
         self: &Arc<Self>,

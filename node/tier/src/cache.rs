@@ -165,6 +165,14 @@ impl Cache {
         }
     }
 
+    /// Removes a value, unless a reader still waits for it.
+    pub(crate) fn evict(&self, key: &Key) {
+        let mut entries = self.entries.lock();
+        if !entries.unread.contains_key(key) {
+            entries.remove(key);
+        }
+    }
+
     fn take(&self, key: &Key) -> Option<Result<Value>> {
         let mut entries = self.entries.lock();
         let (result, at) = entries.by_key.get(key)?.result.clone()?;
@@ -255,6 +263,17 @@ mod tests {
         cache.get(key(10), 99_000, counted(&count)).await.unwrap();
         tokio::time::advance(UNREAD_TIMEOUT).await;
         assert_eq!(prefetch(&[11]), 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_value_that_was_read_can_be_evicted() {
+        let (cache, count) = (Cache::new(30_000, watch::Sender::new(())), AtomicUsize::new(0));
+        assert!(cache.get(key(1), BYTES, counted(&count)).now_or_never().is_none());
+        cache.evict(&key(1));
+        cache.get(key(1), BYTES, counted(&count)).await.unwrap();
+        assert_eq!(count.load(Relaxed), 1);
+        cache.evict(&key(1));
+        assert_eq!((cache.contains(&key(1)), cache.entries.lock().bytes), (false, 0));
     }
 
     #[tokio::test(start_paused = true)]

@@ -83,6 +83,22 @@ async fn offsets(bucket: &Arc<Bucket>, log: &RemoteLog, from: u64) -> Result<Vec
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_reader_with_old_metadata_downloads_an_evicted_manifest() {
+    let (store, log) = filled().await;
+    let (bucket, summary) = (open(&store), log.manifest.unwrap());
+    let manifest = bucket.load_manifest(partition(), summary).await.unwrap();
+    bucket.put_manifest(partition(), summary.id, &manifest).await.unwrap();
+    let downloads = async || {
+        let before = bucket.traffic.gets.load(Relaxed);
+        bucket.manifest(partition(), summary).await.unwrap();
+        bucket.traffic.gets.load(Relaxed) - before
+    };
+    assert_eq!(downloads().await, 0);
+    bucket.evict_manifest(partition(), summary.id);
+    assert_eq!(downloads().await, 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_scan_downloads_everything_once_and_ahead_of_the_reader() {
     let (store, log) = filled().await;
     let (bucket, started, mut all) = (open(&store), tokio::time::Instant::now(), Vec::new());

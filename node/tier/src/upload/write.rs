@@ -128,7 +128,11 @@ impl Partition {
         };
         let key_id = bucket.put_manifest(self.id, id, &manifest).await?;
         let manifest = manifest.summary((id, key_id), &first_page, log.start);
-        self.commit(claim, RemoteLog { version: id.version, manifest, ..log }).await
+        self.commit(claim, RemoteLog { version: id.version, manifest, ..log }).await?;
+        if let Some(superseded) = self.remote.manifest {
+            bucket.evict_manifest(self.id, superseded.id);
+        }
+        Ok(())
     }
 }
 
