@@ -46,7 +46,7 @@ use crate::options::Limits;
 use crate::{Cluster, RemoteStorage};
 use ottla_commitlog::data_dir::DataDirs;
 use ottla_commitlog::{Journal, JournalOptions, LogError, Shared};
-use ottla_host::{BlockingLimit, InlineIo, Network};
+use ottla_host::{BlockingLimit, InlineIo, LogLimiter, Network};
 use ottla_metadata::image::Image;
 use ottla_metadata::records::FeatureLevel;
 use ottla_proto::v1::ErrorReason;
@@ -92,6 +92,7 @@ pub(crate) struct Context {
     pub(crate) disks: Disks,
     /// Notified when a disk crosses a threshold of free space.
     pub(crate) space_changed: tokio::sync::Notify,
+    pub(crate) warnings: LogLimiter,
     pub(crate) shared: Arc<Shared>,
     /// Does writes to the page cache.
     pub(crate) inline_io: InlineIo,
@@ -141,6 +142,13 @@ pub(crate) struct Context {
 }
 
 impl Context {
+    /// Logs a failure that is retried. On a full disk, every replica would repeat it each second.
+    pub(crate) fn warn_rate_limited(&self, partition: PartitionId, message: &str) {
+        if self.warnings.admits(message) {
+            tracing::warn!(%partition, "{message}");
+        }
+    }
+
     pub(crate) fn partition(&self, id: PartitionId) -> Option<Arc<Partition>> {
         self.partitions.read().get(&id).map(Arc::clone)
     }

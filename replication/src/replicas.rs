@@ -147,6 +147,7 @@ impl Replicas {
             leaderless: Default::default(),
             rejoined: Default::default(),
             space_changed: Default::default(),
+            warnings: Default::default(),
             integrity: Default::default(),
             stalls: Default::default(),
             stop: CancellationToken::new(),

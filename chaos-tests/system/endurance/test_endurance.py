@@ -5,7 +5,9 @@ longer if they do not fit.
 """
 
 import os
+import re
 import time
+from collections import Counter
 from contextlib import ExitStack, contextmanager
 from random import Random
 
@@ -36,6 +38,8 @@ pytestmark = [pytest.mark.endurance, pytest.mark.skipif(os.geteuid() != 0, reaso
 RELEASE, NODES, PARTITIONS = "6479a63a", 5, 1000
 CYCLE_MINUTES, MIN_QUIET_SECONDS = 30, 3 * SAMPLE_SECONDS
 MAX_GROWTH = 1.2
+# Of one node. A warning for every retry would fill the disk that holds the node's log.
+MAX_WARNINGS_PER_MINUTE = 200
 
 # Work that takes hours or days by default must happen several times.
 OPTIONS = {
@@ -77,7 +81,10 @@ def upgrade(site, binary, verify):
 def verify_disks(site):
     assert all(it["repairs"] == 0 for it in site.cli.json("cluster", "health")["integrity"])
     for node in site.nodes.values():
-        assert "panicked" not in node.log.read_text(), node.log
+        log = node.log.read_text()
+        assert "panicked" not in log, node.log
+        warnings = Counter(re.findall(r"^(\S+):\S+ +(?:WARN|ERROR) ", log, re.MULTILINE))
+        assert max(warnings.values(), default=0) <= MAX_WARNINGS_PER_MINUTE, node.log
     for node in site.running():
         node.stop()
         run(node.binary, "log", "verify", node.data)

@@ -455,7 +455,7 @@ impl Actor {
                 }
             }
             Done::WriteRejected { stage, ids } => {
-                tracing::warn!(partition = %self.partition.id, "no disk space for a write");
+                self.context.warn_rate_limited(self.partition.id, "no disk space for a write");
                 self.step(Event::WriteRejected { stage, ids });
             }
             Done::Copied { stage, end, credit } => {
@@ -463,18 +463,23 @@ impl Actor {
                 self.step(Event::Copied { stage, end });
             }
             Done::CopyRejected { stage, reason } => {
-                tracing::warn!(
-                    partition = %self.partition.id,
-                    %reason,
-                    "rejected records from the leader"
-                );
                 if matches!(reason, LogError::DiskFull { .. }) {
+                    self.context.warn_rate_limited(
+                        self.partition.id,
+                        "no disk space for records from the leader",
+                    );
                     self.blocked_until = Some(Instant::now() + FULL_DISK_BACKOFF);
+                } else {
+                    self.context.warn_rate_limited(
+                        self.partition.id,
+                        &format!("rejected records from the leader: {reason}"),
+                    );
                 }
                 self.step(Event::CopyRejected { stage });
             }
             Done::Blocked(op) => {
-                tracing::warn!(partition = %self.partition.id, "waiting for disk space or a repair");
+                self.context
+                    .warn_rate_limited(self.partition.id, "waiting for disk space or a repair");
                 self.ops.push_front(op);
                 self.blocked_until = Some(Instant::now() + FULL_DISK_BACKOFF);
             }

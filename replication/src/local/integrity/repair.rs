@@ -79,7 +79,8 @@ pub(super) async fn run(context: &Context) {
                 has_given_up: false,
             };
             if let Err(error) = job().set_aside_given_up().await {
-                tracing::warn!(partition = %partition.id, %error, "failed to set lost records aside; will retry");
+                let message = format!("failed to set lost records aside; will retry: {error}");
+                context.warn_rate_limited(partition.id, &message);
             }
             let mut holes = Vec::new();
             for damage in log.damage() {
@@ -97,7 +98,8 @@ pub(super) async fn run(context: &Context) {
                 && log.damage().is_empty()
                 && let Err(error) = job().repair_producers().await
             {
-                tracing::warn!(partition = %partition.id, %error, "failed to repair the producer state; will retry");
+                let message = format!("failed to repair the producer state; will retry: {error}");
+                context.warn_rate_limited(partition.id, &message);
             }
         }
     }
