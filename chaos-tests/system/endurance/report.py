@@ -4,7 +4,7 @@ import json
 import os
 import statistics
 import time
-from collections import defaultdict
+from collections import Counter, defaultdict
 from contextlib import suppress
 from pathlib import Path
 
@@ -36,6 +36,14 @@ def sample(node):
     }
 
 
+def cpu_ticks():
+    user, nice, system, idle, iowait, irq, softirq, steal = map(
+        int, Path("/proc/stat").read_text().split()[1:9]
+    )
+    used = user + nice + system + irq + softirq
+    return Counter({"used": used, "stolen": steal, "idle": idle + iowait})
+
+
 def p99(seconds):
     return sorted(seconds)[len(seconds) * 99 // 100] * 1e3
 
@@ -49,12 +57,18 @@ class Report:
         self.site, self.latencies, self.started = site, latencies, time.monotonic()
         # Times and values, by figure and node.
         self.series = defaultdict(lambda: defaultdict(list))
+        # Shows whether the machine, rather than the cluster, became slower.
+        self.cpu, self.ticks = defaultdict(list), cpu_ticks()
         # The name, start and end of each fault with its recovery.
         self.faults = []
         # The periods between faults, in each third of the run.
         self.quiet = ([], [], [])
 
     def sample(self):
+        before, self.ticks = self.ticks, cpu_ticks()
+        ticks = self.ticks - before
+        for state in "used", "stolen":
+            self.cpu[state].append((time.monotonic(), 100 * ticks[state] / ticks.total()))
         for node in self.site.running():
             with suppress(FileNotFoundError, ProcessLookupError):
                 for figure, value in sample(node).items():
@@ -88,6 +102,7 @@ class Report:
         text = "\n".join(["# Endurance run\n", *lines, "\n![The figures over time](plot.png)\n"])
         (directory / "report.md").write_text(text)
         samples = {"series": self.series, "faults": self.faults, "quiet": self.quiet}
+        samples |= {"cpu": self.cpu, "latencies": self.latencies[:]}
         (directory / "samples.json").write_text(json.dumps(samples))
         self.plot().savefig(directory / "plot.png")
         print(text, f"The report is in {directory}", sep="\n")
@@ -100,18 +115,19 @@ class Report:
         for at, seconds in self.latencies[:]:
             windows[at - at % SAMPLE_SECONDS].append(seconds)
         latency = sorted((at, p99(it)) for at, it in windows.items() if at >= self.started)
-        series = {**self.series, P99: {0: latency}}
-        figure = Figure(figsize=(11, 11), layout="constrained")
+        series = {**self.series, P99: {0: latency}, "CPU of the machine (%)": self.cpu}
+        figure = Figure(figsize=(11, 13), layout="constrained")
         rows = figure.subplots(len(series), sharex=True, squeeze=False)[:, 0]
-        for axes, (name, by_node) in zip(rows, series.items(), strict=True):
-            for node, points in by_node.items():
+        for axes, (name, lines) in zip(rows, series.items(), strict=True):
+            for label, points in lines.items():
                 times, values = [minute(at) for at, _ in points], [it for _, it in points]
-                axes.plot(times, values, linewidth=1, label=f"node {node}")
+                axes.plot(times, values, linewidth=1, label=label)
             for _, start, end in self.faults:
                 axes.axvspan(minute(start), minute(end), color="0.9")
             axes.set(ylabel=name, **{"yscale": "log"} if name == P99 else {"ylim": (0, None)})
         starts, names = [minute(it[1]) for it in self.faults], [it[0] for it in self.faults]
         rows[0].secondary_xaxis("top").set_xticks(starts, names, rotation=40, ha="left")
-        rows[0].legend(loc="upper left", bbox_to_anchor=(1, 1))
+        rows[0].legend(title="node", loc="upper left", bbox_to_anchor=(1, 1))
+        rows[-1].legend(loc="upper left", bbox_to_anchor=(1, 1))
         rows[-1].set_xlabel("minutes; faults and their recovery are shaded")
         return figure
