@@ -31,7 +31,7 @@ from . import topics
 from .bulk import Bulk
 from .faults import MOVE_TIMEOUT, Faults
 from .pipelines import Counters, Pipeline, java_driver
-from .report import SAMPLE_SECONDS, Report
+from .report import CONTROL_SECONDS, SAMPLE_SECONDS, Report
 
 pytestmark = [pytest.mark.endurance, pytest.mark.skipif(os.geteuid() != 0, reason="needs root")]
 
@@ -109,8 +109,9 @@ def test_an_upgraded_cluster_stays_correct_and_does_not_grow(tmp_path, stack, se
     applications = start_applications(site, clients, drivers, java)
     report = Report(site, applications[0].latencies)
     stack.callback(report.write, tools.TARGET / "endurance")
-    sampler = Loop(report.sample, SAMPLE_SECONDS)
-    stack.callback(sampler.stop)
+    samplers = stack.enter_context(ExitStack())
+    samplers.callback(Loop(report.sample, SAMPLE_SECONDS).stop)
+    samplers.callback(Loop(report.sample_control, CONTROL_SECONDS).stop)
 
     def verify():
         for application in applications:
@@ -152,7 +153,7 @@ def test_an_upgraded_cluster_stays_correct_and_does_not_grow(tmp_path, stack, se
             "the next fault", lambda end=end: time.monotonic() > end, timeout=end - start + 1
         )
         report.quiet[3 * index // len(schedule)].append((start, end))
-    sampler.stop()
+    samplers.close()
 
     turnovers = {it.topic: round(it.finish(), 1) for it in applications}
     print(f"records written per record stored: {turnovers}")
