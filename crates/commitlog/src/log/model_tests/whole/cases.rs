@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::format::Compression;
+use crate::vfs::{Fault, Operation};
 
 fn append(kind: Kind) -> Event {
     let records = vec![(Some(1), false)];
@@ -70,6 +71,21 @@ fn a_truncated_transaction_stays_forgotten() {
             Event::Crash(Some(seed)),
             append(Kind::Transactional(11)),
         ];
+        run(LogConfig::default(), &events);
+    }
+}
+
+#[test]
+fn a_failed_sync_for_a_recovery_point_loses_nothing() {
+    for skip in 0..6 {
+        let rule = FaultRule {
+            operation: Operation::Sync,
+            path_ends_with: String::new(),
+            skip,
+            times: 1,
+            fault: Fault::Eio,
+        };
+        let events = [append(Kind::Plain), Event::FaultDuring(Op::Sync, rule, Some(0))];
         run(LogConfig::default(), &events);
     }
 }

@@ -309,12 +309,16 @@ impl Run {
         let (result, after) = self.perform(op);
         self.vfs.heal();
         let offline = self.log().offline_reason().is_some();
+        // `write_recovery_points` returns no error, so the sync after it reports the failure.
+        let is_reported_later = matches!((op, &result), (Op::Sync, Err(LogError::Offline { .. })));
         match result {
             Ok(()) => {
                 assert!(!offline, "went offline and said Ok");
                 self.model = after;
             }
-            Err(LogError::Io { .. }) if offline => {
+            Err(error)
+                if offline && (is_reported_later || matches!(error, LogError::Io { .. })) =>
+            {
                 if let Some(seed) = crash {
                     self.vfs.crash(seed);
                 }
