@@ -18,12 +18,13 @@ fn golden_body() -> Vec<u8> {
     golden()[HEADER_LEN..].to_vec()
 }
 
-/// Whether a leader accepts the batch. Readers must be able to read what it accepts.
+/// Whether a leader accepts the batch. It must store a readable one, with corrected offsets.
 fn taken(batch: &Bytes) -> Result<(), FormatError> {
-    let valid = ValidBatch::new(batch.clone(), usize::MAX).map(drop);
-    let decoded: Result<Vec<Record>, FormatError> = decode_records(batch).collect();
-    assert!(valid.is_err() || decoded.is_ok(), "{decoded:?}");
-    valid
+    // A batch that no leader has checked must not panic a reader either.
+    decode_records(batch).for_each(drop);
+    let stored = ValidBatch::new(batch.clone(), usize::MAX)?.into_bytes().freeze();
+    assert_eq!(decode_records(&stored).find_map(Result::err), None);
+    Ok(())
 }
 
 fn named(batch: &Bytes) -> String {
