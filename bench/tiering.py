@@ -6,6 +6,7 @@
   drain     the time to drain a node, with a history of two sizes
   objects   memory and metadata size at two numbers of objects, in a local directory
   costs     the unit costs of docs/operate/sizing.md: CPU time and bytes of writes and reads
+  builds    the CPU time of cold reads, in alternation with the binaries of --baseline
 
 Uses the binary that OTTLA names, or builds a release binary. Needs openssl, curl, and micromamba
 or minio.
@@ -22,7 +23,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -37,6 +38,7 @@ from raw_client import Partition
 from servers import cpu_seconds, peak_bytes
 
 RECORDS_PER_SECOND, RECORD_BYTES = 50_000, 1024
+COLD_BYTES = 1.2e9
 TIERED = ["remote.storage.enable=true"]
 EVICTED = [*TIERED, "local.retention.ms=1", "segment.bytes=32MiB"]
 
@@ -287,12 +289,45 @@ Records of {size} bytes, per GB of values: {stored:.2f} GB stored; CPU seconds o
 {remote / gigabytes:.2f} to read from the bucket""")
 
 
+def builds(args: argparse.Namespace) -> None:
+    def cost(nodes: Cluster) -> float:
+        gigabytes: float = nodes.status("history")["remote_bytes"] / 1e9
+        before: float = cpu_seconds(nodes.pids)
+        read_rate(nodes, "history")
+        return float(cpu_seconds(nodes.pids) - before) / gigabytes
+
+    def spread(values: list[float]) -> str:
+        return f"{statistics.median(values):.2f} ({min(values):.2f} to {max(values):.2f})"
+
+    binaries, clusters = [args.ottla, *args.baseline], []
+    with ExitStack() as stack:
+        for path in binaries:
+            nodes, _, _ = stack.enter_context(
+                with_minio(argparse.Namespace(dir=args.dir, ottla=path))
+            )
+            nodes.create("history", [*EVICTED, "segment.ms=10s"], partitions=12)
+            # More than the nodes' caches hold, so that every pass is cold.
+            written = 0
+            while written < COLD_BYTES:
+                report = nodes.produce("history", 3, 0, "--batch-bytes=16384")
+                written += report["records"]["acknowledged"] * RECORD_BYTES
+            nodes.until_uploaded("history", local_bytes=0)
+            clusters.append(nodes)
+        os.sync()
+        rounds = [[cost(nodes) for nodes in clusters] for _ in range(9)]
+    for index, path in enumerate(binaries):
+        print(f"""\
+Cold reads of {path}: {spread([it[index] for it in rounds])} CPU seconds per GB; the current build \
+needs {spread([it[0] / it[index] for it in rounds])} times that""")
+
+
 def main() -> None:
-    parts = {part.__name__: part for part in (upload, read, drain, objects, costs)}
+    parts = {part.__name__: part for part in (upload, read, drain, objects, costs, builds)}
     parser = argparse.ArgumentParser(
         description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter
     )
     parser.add_argument("--only", choices=parts, help="run only this part")
+    parser.add_argument("--baseline", nargs="+", type=Path, default=[], help="other binaries")
     parser.add_argument("--dir", help="where the clusters store their data")
     parser.add_argument("--megabytes", type=int, default=800, help="the size of a history")
     parser.add_argument("--objects", type=int, default=100_000, help="the larger number")
