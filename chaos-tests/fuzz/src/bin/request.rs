@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use ottla_kafka::messages::ProduceRequest;
 use ottla_kafka::{
-    AnyRequest, ProduceScanner, Request, RequestHeader, decode, encode_request, header,
+    AnyRequest, Malformed, ProduceScanner, Request, RequestHeader, decode, encode_request, header,
     read_response,
 };
 use std::fmt::Debug;
@@ -33,7 +33,16 @@ fn round_trip<R: Request + PartialEq + Debug>(request: &R, version: i16, input: 
     let frame = Bytes::from(encode_request(0, version, request));
     let (_, body) = header(frame.slice(4..)).expect("a header");
     drop(read_response::<R>(version, input.slice(body.len().min(input.len())..)));
-    assert_eq!(decode::<R>(version, body).as_ref(), Ok(request));
+    let decoded = match decode::<R>(version, body.clone()) {
+        // The memory limit grows with a message's length, which includes bytes that are ignored.
+        Err(Malformed::TooMany(_)) => {
+            let mut padded = body.to_vec();
+            padded.resize(input.len().max(body.len()), 0);
+            decode(version, padded.into())
+        }
+        decoded => decoded,
+    };
+    assert_eq!(decoded.as_ref(), Ok(request));
 }
 
 type Partitions = Vec<(i32, Option<Bytes>)>;
