@@ -38,6 +38,7 @@ def site(request, pytestconfig, tmp_path):
         site = Installation(tmp_path, kubeconfig, [], image)
     else:
         machine = request.getfixturevalue("machine")
+        machine.add_volumes()
         site = Installation(tmp_path, machine.kubeconfig, machine.prefix, f"{REPOSITORY}:{VERSION}")
     # Fails if it exists, so that only the test's own namespace is ever deleted.
     site.kubectl("create", "--save-config", "-f", "deploy/kubernetes/base/namespace.yaml")

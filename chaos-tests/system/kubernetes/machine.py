@@ -21,13 +21,30 @@ from system.harness.tools import ROOT, conda
 REPOSITORY = "registry.example.net/ottla"
 VERSION = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 
+# More than one test claims.
+FREE_VOLUMES = 20
+
 
 def search_path(*tools: str) -> str:
     return ":".join([*(str(conda(tool).parent) for tool in tools), os.environ["PATH"]])
 
 
+def volume(path: Path) -> object:
+    any_node = {"matchExpressions": [{"key": "kubernetes.io/os", "operator": "Exists"}]}
+    spec = {
+        "storageClassName": "local",
+        "capacity": {"storage": "1Ti"},
+        "accessModes": ["ReadWriteOnce"],
+        "local": {"path": str(path)},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [any_node]}},
+    }
+    metadata = {"name": path.name}
+    return {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec}
+
+
 class Machine:
     def __init__(self, folder: Path, stack: ExitStack) -> None:
+        self.volumes = folder / "volumes"
         self.kubeconfig, socket = folder / "kubeconfig", folder / "containerd.sock"
         self.ctr = functools.partial(run, "ctr", f"--address={socket}", "--namespace=k8s.io")
         command: list[object] = ["env", "-i", f"HOME={folder}", f"KUBECONFIG={self.kubeconfig}"]
@@ -44,6 +61,19 @@ class Machine:
         applets = run(busybox, "--list").stdout.split()
         for name in "pause:local", "busybox:1.37":
             self._import(name, busybox, applets, {"Cmd": ["/usr/bin/sleep", "inf"]})
+
+    def add_volumes(self) -> None:
+        """Replaces the volumes that earlier tests claimed, because no provisioner runs."""
+        kubectl = [*self.prefix, "env", "no_proxy=*", "NO_PROXY=*", conda("kubectl")]
+        kubectl += [f"--kubeconfig={self.kubeconfig}", f"--cache-dir={self.volumes.parent}/cache"]
+        existing = json.loads(run(*kubectl, "get", "pv", "-o=json").stdout)["items"]
+        free = sum("claimRef" not in it["spec"] for it in existing)
+        numbers = range(len(existing), len(existing) + FREE_VOLUMES - free)
+        paths = [self.volumes / f"volume-{number}" for number in numbers]
+        for path in paths:
+            path.mkdir(parents=True)
+        if paths:
+            run(*kubectl, "create", "-f-", input="".join(json.dumps(volume(it)) for it in paths))
 
     def import_ottla(self, tag: str, program: Path) -> None:
         """Builds an image like that of the Dockerfile, with this machine's C library."""
