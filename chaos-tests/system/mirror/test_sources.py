@@ -1,7 +1,9 @@
 """Old releases of Kafka, several brokers and quotas."""
 
+from contextlib import closing
+
 import pytest
-from confluent_kafka import ConsumerGroupTopicPartitions, TopicPartition
+from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, TopicPartition
 from confluent_kafka.admin import NewTopic
 
 from system.harness import old_kafka
@@ -36,6 +38,13 @@ def committed(client):
     return [it.offset for it in futures["g"].result().topic_partitions]
 
 
+def wait_for_coordinator(kafka):
+    """Kafka creates its offsets topic on first use. A consumer waits for that, but librdkafka's
+    admin client stops retrying after half a second."""
+    with closing(Consumer(kafka.settings | {"group.id": "g"})) as consumer:
+        consumer.committed([TopicPartition("plain", 0)], TIMEOUT)
+
+
 def create(client, name):
     futures = client.admin.create_topics([NewTopic(name, 1, 1)])
     return futures[name].exception() is None
@@ -53,6 +62,7 @@ def test_migration_and_rollback(version, cluster, stack, tmp_path):
         for codec in CODECS:
             write(source, name, [codec * 99, None, "", codec * 98], codec)
     source.create_topic("__canary", replicas=1)
+    wait_for_coordinator(source)
     commit(source, 3)
     cli("mirror", "check", "--source", source.bootstrap)
     cli("mirror", "create", "old", "--source", source.bootstrap)
@@ -107,6 +117,7 @@ def test_three_brokers_of_which_one_is_lost(cluster, stack, tmp_path):
     kafka = stack.enter_context(Kafka(tmp_path / "kafka", 3, overrides=overrides))
     source, target = Client(kafka.bootstrap), Client(cluster.kafka)
     source.create_topic("plain", 6, replicas=3)
+    wait_for_coordinator(source)
     cluster.cli("mirror", "create", "old", "--source", source.bootstrap)
     producer = source.producer()
     for number in range(6_000):
