@@ -457,6 +457,12 @@ impl Actor {
             Done::WriteRejected { stage, ids } => {
                 self.context.warn_rate_limited(self.partition.id, "no disk space for a write");
                 self.step(Event::WriteRejected { stage, ids });
+                // A mirror's first write resets the log before its append fails.
+                let bounds = self.log.bounds();
+                if self.published.log_end == 0 && bounds.start > 0 {
+                    self.step(Event::Wrote { stage, end: bounds.end, writes: Vec::new() });
+                    self.on_start_raised();
+                }
             }
             Done::Copied { stage, end, credit } => {
                 drop(credit);

@@ -6,7 +6,7 @@ use crate::local::leaving::{logs, reaper};
 use crate::local::task::{self, Start};
 use crate::log_config::{for_coordinator, key_space, log_config};
 use ottla_commitlog::data_dir::set_aside::logs_in_service;
-use ottla_commitlog::data_dir::{Place, Wanted};
+use ottla_commitlog::data_dir::{LocateError, Place, Wanted};
 use ottla_commitlog::{LogConfig, LogError};
 use ottla_host::blocking;
 use ottla_metadata::image::{self, Delta, Image, Topic};
@@ -49,6 +49,7 @@ async fn follow_images(context: &Arc<Context>, on_disk: Vec<PartitionId>) {
         tokio::select! {
             changed = images.changed() => if changed.is_err() { return },
             () = context.leaving.changed() => {}
+            () = tokio::time::sleep(task::OPEN_BACKOFF), if !waiting.is_empty() => {}
             // The sender lives as long as this task.
             _ = limits.changed() => {
                 let all: Vec<PartitionId> = context.partitions.read().keys().copied().collect();
@@ -93,8 +94,8 @@ fn is_here(context: &Context, image: &Image, id: PartitionId) -> bool {
 
 /// Updates the local partitions from one image to the next, and those in `waiting`. It waits
 /// only for the placement of new logs; existing partitions take their view when they get to
-/// it. Returns the partitions assigned to this node again whose old log is still being
-/// deleted.
+/// it. Returns the partitions to retry: their old log is still being deleted, or the disk is too
+/// full to place them.
 async fn apply(
     context: &Arc<Context>,
     before: &Image,
@@ -132,7 +133,7 @@ async fn apply(
     }
     let comes_back =
         |id: &PartitionId| is_here(context, after, *id) && context.leaving.contains(*id);
-    let waiting: BTreeSet<PartitionId> = touched.extract_if(.., comes_back).collect();
+    let mut waiting: BTreeSet<PartitionId> = touched.extract_if(.., comes_back).collect();
     // Only for the first image may a partition's log already be on the disks.
     let at_start = !context.opening.progress().borrow().known;
     let new: Vec<PartitionId> = touched
@@ -140,13 +141,24 @@ async fn apply(
         .copied()
         .filter(|id| is_here(context, after, *id) && context.partition(*id).is_none())
         .collect();
-    if at_start {
-        context.opening.expect(new.len());
-    }
     let mut places = locate(context, after, new, at_start).await;
+    if at_start {
+        let is_placed = |place: &&_| !matches!(place, Err(LocateError::DiskFull));
+        context.opening.expect(places.values().filter(is_placed).count());
+    }
     for id in touched {
-        let place = places.remove(&id).map(|place| Start { place, at_start });
-        settle(context, after, id, place);
+        let place = match places.remove(&id) {
+            Some(Ok(place)) => Some(Ok(place)),
+            Some(Err(LocateError::Offline(reason))) => Some(Err(reason)),
+            Some(Err(LocateError::DiskFull)) => {
+                context
+                    .warn_rate_limited(id, "no disk space to place a log; waiting for free space");
+                waiting.insert(id);
+                continue;
+            }
+            None => None,
+        };
+        settle(context, after, id, place.map(|place| Start { place, at_start }));
     }
     waiting
 }
@@ -157,7 +169,7 @@ async fn locate(
     image: &Image,
     new: Vec<PartitionId>,
     may_be_old: bool,
-) -> BTreeMap<PartitionId, Result<Place, String>> {
+) -> BTreeMap<PartitionId, Result<Place, LocateError>> {
     if new.is_empty() {
         return BTreeMap::new();
     }
@@ -175,14 +187,14 @@ async fn locate(
         .collect();
     let (context, image, ids) = (Arc::clone(context), image.clone(), new.clone());
     let places = blocking(move || {
-        let offline = logs::bring_back(&context, &image, &ids);
-        wanted.retain(|it| !offline.contains_key(&it.partition));
+        let errors = logs::bring_back(&context, &image, &ids);
+        wanted.retain(|it| !errors.contains_key(&it.partition));
         let places = wanted.iter().map(|it| it.partition).zip(context.data_dirs.locate(&wanted));
-        places.chain(offline.into_iter().map(|(id, reason)| (id, Err(reason)))).collect()
+        places.chain(errors.into_iter().map(|(id, error)| (id, Err(error)))).collect()
     });
-    places
-        .await
-        .unwrap_or_else(|lost| new.into_iter().map(|id| (id, Err(lost.to_string()))).collect())
+    places.await.unwrap_or_else(|lost| {
+        new.into_iter().map(|id| (id, Err(LocateError::Offline(lost.to_string())))).collect()
+    })
 }
 
 fn settle(context: &Arc<Context>, image: &Image, id: PartitionId, start: Option<Start>) {

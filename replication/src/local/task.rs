@@ -25,9 +25,9 @@ use std::task::Poll;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Wait before a log that found the disk full is opened again. Even thousands of such logs are
-/// no load at this interval, and they recover soon after space was freed.
-const ROOM_AGAIN: Duration = Duration::from_secs(1);
+/// Backoff for a log that cannot be placed or opened on a full disk. Even thousands of such logs
+/// are no load at this interval, and they recover soon after space was freed.
+pub(super) const OPEN_BACKOFF: Duration = Duration::from_secs(1);
 
 /// Most messages that wait for the log to open.
 const MAX_EARLY_MESSAGES: usize = 1024;
@@ -113,8 +113,13 @@ impl Task {
             Err(reason) => Some(Err(reason)),
         };
         let Some(opened) = opened else {
-            // The log still needs recovery, so this stop must not count as clean either.
-            if !context.clean_start {
+            if matches!(*directives.borrow(), Directive::Delete) {
+                // The node must not wait for this log before it serves.
+                if start.at_start {
+                    context.opening.opened(Some(&Recovery::default()));
+                }
+            } else if !context.clean_start {
+                // The log still needs recovery, so this stop must not count as clean either.
                 partition.published.set_offline("the node stopped before its log was recovered");
             }
             return Phase::Stopped;
@@ -203,8 +208,8 @@ impl Task {
     }
 }
 
-/// Opens the log. `None`: the node stops before this log's turn. Waits while the disk is full,
-/// since a new replica needs space and an operator can free some.
+/// Opens the log, and retries while the disk is full. Returns `None` if the node stops or the
+/// partition leaves it first.
 async fn open(
     context: &Context,
     id: PartitionId,
@@ -216,7 +221,7 @@ async fn open(
     let mode =
         if context.clean_start && !has_returned { OpenMode::Clean } else { OpenMode::Recover };
     let expected = super::watermarks::expected(context, id);
-    let mut told = false;
+    let mut has_warned = false;
     loop {
         let slot = tokio::select! {
             biased;
@@ -232,12 +237,12 @@ async fn open(
         });
         let opened = opened.await;
         drop(slot);
-        let full = match opened {
-            Ok(Err(error @ LogError::DiskFull { .. })) => error.to_string(),
+        match opened {
+            Ok(Err(LogError::DiskFull { .. })) => {}
             Ok(opened) => return Some(opened.map_err(|error| error.to_string())),
             Err(lost) => return Some(Err(lost.to_string())),
-        };
-        if !std::mem::replace(&mut told, true) {
+        }
+        if !std::mem::replace(&mut has_warned, true) {
             tracing::warn!(
                 path = %place.path.display(),
                 "no disk space to open a log; waiting for free space"
@@ -245,11 +250,8 @@ async fn open(
         }
         tokio::select! {
             () = context.stop.cancelled() => return None,
-            // The partition was stopped or deleted.
-            _ = directives.wait_for(|wanted| !matches!(wanted, Directive::Run(..))) => {
-                return Some(Err(full));
-            }
-            () = tokio::time::sleep(ROOM_AGAIN) => {}
+            _ = directives.wait_for(|it| !matches!(it, Directive::Run(..))) => return None,
+            () = tokio::time::sleep(OPEN_BACKOFF) => {}
         }
     }
 }

@@ -14,7 +14,7 @@ use ottla_commitlog::vfs::{RealVfs, SimVfs, Space, Vfs, create_dir_durably};
 use ottla_commitlog::{DEFAULT_HOT_TAIL_BYTES, Shared};
 use ottla_metadata::controller::{
     AlterPartition, Command, Controller, ControllerOptions, CreateTopic, Heartbeat, IsrProposal,
-    LogSummary, PartitionOutcome, RegisterBroker, Reply, ReportLogs, ReportOffline,
+    LogSummary, PartitionOutcome, RegisterBroker, Reply, ReportLogs, ReportOffline, Requested,
     UpdateDeletedTopic,
 };
 use ottla_metadata::image::Image;
@@ -22,7 +22,7 @@ use ottla_metadata::records::FeatureLevels;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{
     ApiError, BrokerEpoch, DirectoryId, IncarnationId, MAX_BATCH_BYTES, NodeId, Offset,
-    PartitionId, TopicId,
+    PartitionId, RequestId, TopicId,
 };
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -126,6 +126,13 @@ impl Quorum {
         }))
         .expect("a topic");
         PartitionId { topic, index: 0 }
+    }
+
+    /// Deletes a topic so that it can be restored.
+    pub(super) fn delete_topic(&self, name: &str) {
+        let command = Box::new(Command::DeleteTopic { name: name.to_owned() });
+        let request = Requested { id: RequestId::random(), at_ms: 0, precondition: None, command };
+        self.submit(Command::Requested(request)).expect("deleted");
     }
 
     pub(super) fn leader(&self, id: PartitionId) -> NodeId {

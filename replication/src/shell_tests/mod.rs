@@ -5,6 +5,7 @@ mod cluster;
 mod damage;
 mod directories;
 mod disks;
+mod full_disk;
 mod hand_over;
 mod limits;
 mod moves;

@@ -4,9 +4,9 @@ use super::cluster::{PATIENCE, Three, batch, values_of};
 use crate::{Acks, Limits, ProduceOptions, Room};
 use ottla_commitlog::data_dir::set_aside;
 use ottla_commitlog::vfs::Space;
-use ottla_metadata::controller::{Command, Requested, RestoreTopic};
+use ottla_metadata::controller::{Command, RestoreTopic};
 use ottla_proto::v1::ErrorReason as R;
-use ottla_proto::{ApiError, NodeId, PartitionId, RequestId};
+use ottla_proto::{ApiError, NodeId, PartitionId};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -121,12 +121,6 @@ async fn thresholds_change_under_way() {
     three.end().await;
 }
 
-fn delete(three: &Three, name: &str) {
-    let command = Box::new(Command::DeleteTopic { name: name.to_owned() });
-    let request = Requested { id: RequestId::random(), at_ms: 0, precondition: None, command };
-    three.quorum.submit(Command::Requested(request)).expect("deleted");
-}
-
 async fn until_set_aside(three: &Three, node: NodeId, expected: &[PartitionId]) {
     let (machine, deadline) = (three.machine(node), Instant::now() + PATIENCE);
     let mut again = tokio::time::interval(Duration::from_millis(5));
@@ -149,7 +143,7 @@ async fn a_deleted_log_survives_a_power_loss_and_gives_way_before_writes_fail() 
     let id = three.quorum.create_topic("t", &[]);
     three.node(three.quorum.leader(id)).produce("t", "one").await.expect("acknowledged");
     let [down, full] = three.quorum.followers(id)[..] else { panic!("two followers") };
-    delete(&three, "t");
+    three.quorum.delete_topic("t");
     three.take(down).die().await;
     three.machine(down).vfs.crash(1);
     three.restart(down).await;

@@ -57,6 +57,15 @@ pub enum DataDirError {
     },
 }
 
+/// Why a partition has no location on this node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LocateError {
+    /// A retry succeeds once the disk has free space.
+    DiskFull,
+    /// The partition is offline on this node, for this reason.
+    Offline(String),
+}
+
 impl From<CheckpointError> for DataDirError {
     fn from(error: CheckpointError) -> Self {
         match error {

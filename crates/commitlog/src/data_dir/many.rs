@@ -12,7 +12,8 @@ use super::error::io;
 use super::stock::{
     Entry, check_owner, count, is_away, open_one, refuse_same_id, refuse_same_path, take_stock,
 };
-use super::{DataDir, DataDirError, DirectoryIdentity, Owner};
+use super::{DataDir, DataDirError, DirectoryIdentity, LocateError, Owner};
+use crate::lacks_room;
 use ottla_proto::{BrokerEpoch, DirectoryId, PartitionId};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -231,16 +232,15 @@ impl DataDirs {
         found.into_iter().collect()
     }
 
-    /// Where each of these partitions is. A new one is durably assigned to the directory with
-    /// the fewest partitions. An error is the reason why the partition is offline on this
-    /// node.
-    pub fn locate(&self, wanted: &[Wanted]) -> Vec<Result<Place, String>> {
+    /// Returns the location of each partition. A new one is durably assigned to the directory
+    /// with the fewest partitions.
+    pub fn locate(&self, wanted: &[Wanted]) -> Vec<Result<Place, LocateError>> {
         let mut state = self.state.lock();
         let mut new = BTreeSet::new();
-        let mut places: Vec<Result<Place, String>> = wanted
+        let mut places: Vec<_> = wanted
             .iter()
             .map(|one| {
-                let place = self.known_place(&state, *one)?;
+                let place = self.known_place(&state, *one).map_err(LocateError::Offline)?;
                 Ok(place.unwrap_or_else(|| {
                     new.insert(one.partition);
                     self.new_place(&mut state, *one)
@@ -248,11 +248,15 @@ impl DataDirs {
             })
             .collect();
         if let Err(error) = self.store(&mut state) {
+            let error = match error {
+                DataDirError::Io { source, .. } if lacks_room(&source) => LocateError::DiskFull,
+                _ => LocateError::Offline(format!("its location could not be recorded: {error}")),
+            };
             // An unrecorded partition could be assigned elsewhere by the next run.
             for (one, place) in wanted.iter().zip(&mut places) {
                 if new.contains(&one.partition) {
                     self.forget(&mut state, one.partition);
-                    *place = Err(format!("its location could not be recorded: {error}"));
+                    *place = Err(error.clone());
                 }
             }
         }

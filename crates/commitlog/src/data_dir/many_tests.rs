@@ -55,7 +55,11 @@ fn old(partition: PartitionId) -> Wanted {
 }
 
 fn locate(dirs: &DataDirs, wanted: Wanted) -> Result<usize, String> {
-    dirs.locate(&[wanted]).remove(0).map(|place| place.directory)
+    match dirs.locate(&[wanted]).remove(0) {
+        Ok(place) => Ok(place.directory),
+        Err(LocateError::Offline(reason)) => Err(reason),
+        Err(LocateError::DiskFull) => panic!("the disk is full"),
+    }
 }
 
 /// Places each partition and creates its directory, as opening a log does.

@@ -40,7 +40,7 @@ mod stock;
 #[cfg(test)]
 mod tests;
 
-pub use error::DataDirError;
+pub use error::{DataDirError, LocateError};
 pub use many::{DataDirs, DirectoryState, DirectoryStatus, Place, Wanted};
 
 use error::io;

@@ -427,8 +427,6 @@ fn write(
     let started = start.map_or(Ok(()), |start| log.reset_to(start));
     let appended = started.and_then(|()| log.try_append_as_leader(batches, epoch, now_ms, mode));
     Some(match appended.transpose()? {
-        // The replica cannot learn the new end from a rejection.
-        Err(error) if start == Some(log.bounds().end) => Done::Failed(error.to_string()),
         Ok(appended) => {
             assert_eq!(appended.placed.len(), requests.len(), "one place a batch");
             let placed = requests.drain(..).zip(appended.placed);

@@ -1,8 +1,9 @@
 //! Sets logs aside, and returns them to service. All functions block.
 
 use crate::local::Context;
-use ottla_commitlog::data_dir::DirectoryState;
 use ottla_commitlog::data_dir::set_aside::{Entry, LOG, REMOVING, entries, logs_in_service};
+use ottla_commitlog::data_dir::{DirectoryState, LocateError};
+use ottla_commitlog::lacks_room;
 use ottla_commitlog::vfs::create_dir_durably;
 use ottla_metadata::image::Image;
 use ottla_proto::PartitionId;
@@ -62,13 +63,13 @@ pub(crate) fn retire(
     }
 }
 
-/// Returns the set-aside logs of newly assigned partitions to service. The result has the reason for
-/// each partition that must stay offline, because an empty log would hide its records.
+/// Returns the set-aside logs of newly assigned partitions to service. The result has an error for
+/// each partition that must not be opened, because an empty log would hide its records.
 pub(crate) fn bring_back(
     context: &Context,
     image: &Image,
     new: &[PartitionId],
-) -> BTreeMap<PartitionId, String> {
+) -> BTreeMap<PartitionId, LocateError> {
     let (vfs, online) = (context.shared.vfs(), online_directories(context));
     let (mut wanted, mut found) = (BTreeSet::from_iter(new.iter().copied()), Vec::new());
     let mut is_complete = online.len() == context.data_dirs.count();
@@ -78,10 +79,10 @@ pub(crate) fn bring_back(
         found.extend(logs.map(|entry| (entry, *directory)));
     }
     let unreplayed = wanted.extract_if(.., |id| context.leaving.unreplayed.lock().contains(id));
-    let mut offline: BTreeMap<_, _> =
-        unreplayed.map(|id| (id, "its last records are only in the journal".to_owned())).collect();
+    let error = LocateError::Offline("its last records are only in the journal".to_owned());
+    let mut errors: BTreeMap<_, _> = unreplayed.map(|id| (id, error.clone())).collect();
     if found.is_empty() && is_complete {
-        return offline;
+        return errors;
     }
     for id in online.iter().flat_map(|(_, path)| logs_in_service(vfs, path)).flatten() {
         wanted.remove(&id);
@@ -95,7 +96,14 @@ pub(crate) fn bring_back(
                 context.data_dirs.assign(id, directory);
                 context.leaving.returned.lock().insert(id);
             }
-            Err(error) => drop(offline.insert(id, format!("{}: {error}", entry.path().display()))),
+            // After a failed sync the log has already moved, and a retry would not find it.
+            Err(error) if lacks_room(&error) && vfs.list(&entry.path()).is_ok() => {
+                errors.insert(id, LocateError::DiskFull);
+            }
+            Err(error) => {
+                let reason = format!("{}: {error}", entry.path().display());
+                errors.insert(id, LocateError::Offline(reason));
+            }
         }
     }
     // The records of other partitions come from their leaders.
@@ -105,7 +113,7 @@ pub(crate) fn bring_back(
     };
     context.data_dirs.partitions().iter().for_each(|id| _ = wanted.remove(id));
     let unknown = wanted.into_iter().filter(|id| !is_complete && is_needed(id));
-    let reason = "its data directory is offline or unreadable";
-    offline.extend(unknown.map(|id| (id, reason.to_owned())));
-    offline
+    let error = LocateError::Offline("its data directory is offline or unreadable".to_owned());
+    errors.extend(unknown.map(|id| (id, error.clone())));
+    errors
 }
