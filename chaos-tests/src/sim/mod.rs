@@ -450,5 +450,5 @@ fn drive(
     while !cluster.step()? {
         anyhow::ensure!(cluster.elapsed() < deadline, "not healed after {timeout:?}");
     }
-    if handle.failed().is_some() { Ok(()) } else { cluster.await_redundancy() }
+    if handle.failed().is_some() { Ok(()) } else { cluster.audit_storage() }
 }

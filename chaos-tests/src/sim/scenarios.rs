@@ -421,8 +421,8 @@ fn slow_names() -> Vec<Step> {
     election_without(Resolver::Slow(700))
 }
 
-/// All nodes take a snapshot at the same entry, and none has room for it; then their disks are
-/// full.
+/// All nodes take a snapshot at the same entry, and none has space for it or for the logs of the
+/// topics that come and go; then their disks are full.
 fn full_disks() -> Vec<Step> {
     const NAMES: [&str; 16] =
         ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l", "m", "n", "o", "p"];

@@ -19,6 +19,13 @@ const OPERATED_WITHIN: Duration = Duration::from_secs(30);
 /// left only replicas that must not lead.
 const SEEN_WITHIN: Duration = Duration::from_secs(5);
 
+/// The calls that fail after [`Step::FillUp`], by the end of their path.
+const NEW_FILES: [(Operation, &str); 3] = [
+    (Operation::Create, "metadata/snapshot.tmp"),
+    (Operation::Write, "metadata/snapshot.tmp"),
+    (Operation::Create, "00000000000000000000.log"),
+];
+
 /// The nodes of a partition, as they were when its story began.
 struct Cast {
     partition: u32,
@@ -130,8 +137,8 @@ impl Cluster {
                 let files = &self.nodes[&node].disk.files;
                 match step {
                     Step::Fill(_) => files.fill(),
-                    _ => [Operation::Create, Operation::Write].into_iter().for_each(|operation| {
-                        let path_ends_with = "metadata/snapshot.tmp".to_owned();
+                    _ => NEW_FILES.into_iter().for_each(|(operation, path)| {
+                        let path_ends_with = path.to_owned();
                         let (skip, times, fault) = (0, u64::MAX, DiskFault::Enospc);
                         files.fail(FaultRule { operation, path_ends_with, skip, times, fault });
                     }),

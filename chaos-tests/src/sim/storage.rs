@@ -106,19 +106,23 @@ impl Cluster {
         Ok(())
     }
 
-    /// After the clients have ended: waits until a damaged cluster has verified all of its replicas.
-    pub(super) fn await_redundancy(&mut self) -> anyhow::Result<()> {
-        let Some(node) = self.damaged else { return Ok(()) };
+    /// After the clients have ended: checks that no disk counts as failed, since nodes restart after
+    /// real disk errors. Waits until a damaged cluster has verified all of its replicas.
+    pub(super) fn audit_storage(&mut self) -> anyhow::Result<()> {
+        let (is_damaged, node) = (self.damaged.is_some(), self.damaged.unwrap_or(1));
         let base = node - node % SECOND_CLUSTER;
         self.sim.client("auditor", async move {
-            let repaired = retry("returning to full redundancy", async || {
+            let audited = retry("returning to full redundancy", async || {
                 let health = client_of(base + 1..=base + 3).await?.admin().cluster_health().await?;
+                let failed = health.conditions.iter().find(|it| it.name == "DISK_OFFLINE");
+                ensure!(failed.is_none(), "{failed:?}");
                 let is_verified =
                     health.integrity.iter().all(|it| it.scrub_passes > 0 && it.problems.is_empty());
-                ensure!(is_verified && health.under_replicated_partitions.is_empty(), "{health:?}");
+                let is_repaired = is_verified && health.under_replicated_partitions.is_empty();
+                ensure!(!is_damaged || is_repaired, "{health:?}");
                 Ok(())
             });
-            Ok(repaired.await.map_err(|error| format!("{error:#}"))?)
+            Ok(audited.await.map_err(|error| format!("{error:#}"))?)
         });
         while !self.step()? {}
         Ok(())

@@ -94,7 +94,7 @@ pub enum Step {
     SlowDisks(u64),
     /// Sets how names of hosts are resolved.
     Names(Resolver),
-    /// Its disk has room for short writes, but not for a snapshot of the metadata.
+    /// Its disk has room for short writes, but not for a new log or a snapshot of the metadata.
     FillUp(Who),
     /// Its disk is full.
     Fill(Who),
