@@ -27,6 +27,9 @@ const FLUSH_INTERVAL: Duration = Duration::from_secs(60);
 /// Health reports a failure that has lasted about twice as long.
 const REPORTED_BACKOFF: Duration = Duration::from_secs(2);
 
+/// Marks the errors that free space ends. Health reports the full disk instead of them.
+pub(super) const DISK_FULL_KEY: &str = "disk_full";
+
 const MERGE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
@@ -140,7 +143,10 @@ impl<'a> Indexer<'a> {
     ) -> Result<T, ApiError> {
         let (partition, log) = (Arc::clone(self.partition), Arc::clone(self.log));
         let result = threads.run(move || work(&partition, &log)).await;
-        result.map_err(|lost| self.unavailable(lost))?.map_err(|error| self.unavailable(error))
+        result.map_err(|lost| self.unavailable(lost))?.map_err(|error| match error {
+            LogError::DiskFull { .. } => self.unavailable(error).with(DISK_FULL_KEY, true),
+            error => self.unavailable(error),
+        })
     }
 
     /// Returns the offset of the evicted records that the index needs next, if any.
@@ -247,11 +253,8 @@ impl<'a> Indexer<'a> {
                 Ok(())
             };
             let result: Result<(), ApiError> = result.await;
-            *self.partition.index_error.lock() = result
-                .as_ref()
-                .err()
-                .filter(|_| backoff >= REPORTED_BACKOFF)
-                .map(|it| it.message.clone());
+            *self.partition.index_error.lock() =
+                result.as_ref().err().filter(|_| backoff >= REPORTED_BACKOFF).cloned();
             backoff = self.backoff(result, backoff).unwrap_or(INDEX_INTERVAL);
             if let Some(status) = self.log.key_index_status() {
                 if recent.0.elapsed() >= RECENT_KEYS_TIME {

@@ -60,8 +60,10 @@ pub(crate) fn report(context: &Context) -> Integrity {
                 next.unwrap_or_default()
             ));
         }
-        if let Some(error) = log.config().key_index.and(partition.index_error.lock().as_ref()) {
-            add(format!("cannot index its keys: {error}"));
+        if let Some(error) = log.config().key_index.and(partition.index_error.lock().as_ref())
+            && !error.metadata.contains_key(super::indexer::DISK_FULL_KEY)
+        {
+            add(format!("cannot index its keys: {}", error.message));
         }
         if log.has_lost_producers() {
             add("has lost producer state, which is not yet repaired".to_owned());

@@ -1,4 +1,4 @@
-//! A full disk delays a replica's start. It neither takes the replica offline nor counts as failed.
+//! A full disk delays a replica. It neither takes it offline, nor counts as failed or damaged.
 //!
 //! A paused clock advances only while no disk operation is running.
 
@@ -11,6 +11,7 @@ use ottla_commitlog::vfs::{Fault, FaultRule, Operation};
 use ottla_metadata::controller::{Command, RestoreTopic};
 use ottla_proto::PartitionId;
 use ottla_proto::v1::ErrorReason;
+use std::time::Duration;
 use tokio::time::{interval, timeout};
 
 /// Fails the next two matching calls, so that the first retry fails too.
@@ -27,7 +28,8 @@ async fn until(what: &str, holds: impl Fn() -> bool) {
             poll.tick().await;
         }
     };
-    timeout(PATIENCE, wait).await.expect(what);
+    // Key indexes are written once a minute.
+    timeout(PATIENCE + Duration::from_mins(2), wait).await.expect(what);
 }
 
 async fn until_leader(node: &Node, id: PartitionId) {
@@ -118,4 +120,21 @@ async fn the_first_write_of_a_mirror_can_be_retried_after_its_reset() {
     assert_eq!(write().await.expect("acknowledged").base_offset, 99);
     assert_disks_are_online(node);
     three.end().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_index_that_lacks_space_is_no_integrity_problem() {
+    for (fault, problems) in [(Fault::Enospc, 0), (Fault::Eio, 1)] {
+        let (quorum, mut machine) = (Quorum::new(), Machine::with_directories(1, 1));
+        let node = machine.start(&quorum).await;
+        let id = quorum.create_topic("t", &[("key.index", "true")]);
+        node.produce("t", "one").await.expect("acknowledged");
+        let (operation, path_ends_with) = (Operation::Create, ".keys".to_owned());
+        machine.vfs.fail(FaultRule { operation, path_ends_with, skip: 0, times: u64::MAX, fault });
+        let partition = node.partition(id);
+        until("the index fails", || partition.index_error.lock().is_some()).await;
+        let report = node.replicas.integrity();
+        assert_eq!(report.problems.len(), problems, "{report:?}");
+        node.die().await;
+    }
 }

@@ -149,7 +149,7 @@ pub(crate) struct Partition {
     /// Held by the request that advances the key index, so that others wait without a thread.
     pub(crate) indexing: tokio::sync::Mutex<()>,
     /// Why the key index keeps failing to advance.
-    pub(crate) index_error: Mutex<Option<String>>,
+    pub(crate) index_error: Mutex<Option<ApiError>>,
     /// Since when the key index has been trying to reach a high watermark.
     pub(crate) index_behind_since: Mutex<Option<tokio::time::Instant>>,
     /// Wakes the indexer, because a lookup may have discarded a damaged file.
