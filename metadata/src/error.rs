@@ -79,7 +79,7 @@ pub enum MetadataError {
     /// The committed metadata needs another release than this one.
     #[error(
         "INCOMPATIBLE_RELEASE: node {node_id} cannot continue with this release ({detail}). \
-         Nothing on its disk was changed: start it with a compatible release, such as the one the \
+         Its records and metadata are intact: start it with a compatible release, such as the one the \
          other nodes run"
     )]
     Incompatible {
