@@ -5,7 +5,7 @@ use super::cluster::{Cluster, SECOND_CLUSTER};
 
 use super::{os, trace};
 use crate::damage::{Damage, Files};
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
 use rand::{RngExt as _, SeedableRng as _};
@@ -109,7 +109,10 @@ impl Cluster {
     /// After the clients have ended: checks that no disk counts as failed, since nodes restart after
     /// real disk errors. Waits until a damaged cluster has verified all of its replicas.
     pub(super) fn audit_storage(&mut self) -> anyhow::Result<()> {
-        let (is_damaged, node) = (self.damaged.is_some(), self.damaged.unwrap_or(1));
+        // After a disaster, only the newest cluster is left.
+        let newest = self.nodes.iter().rfind(|(_, it)| it.running).map(|(id, _)| *id);
+        let node = self.damaged.or(newest).context("no node is running")?;
+        let is_damaged = self.damaged.is_some();
         let base = node - node % SECOND_CLUSTER;
         self.sim.client("auditor", async move {
             let audited = retry("returning to full redundancy", async || {
