@@ -5,6 +5,9 @@ use std::time::Duration;
 /// The rate of a [`LinkFault::Slow`] link.
 pub const SLOW_BYTES_PER_SECOND: u64 = 50_000;
 
+const MIN_DURATION: Duration = Duration::from_secs(40);
+const MAX_DURATION: Duration = Duration::from_secs(900);
+
 /// A lasting fault of one node, the target, or of all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Degradation {
@@ -71,11 +74,17 @@ impl Degradation {
         matches!(self, Self::AllDisksSlow | Self::SlowLinks)
     }
 
-    /// Long enough for both oracles.
+    /// The minimum for both oracles.
     pub(crate) fn duration(self) -> Duration {
-        // On a full disk, the probes' small records first use up the segments' preallocated space.
         let is_gradual = self.slows_commits() || self == Self::AllDisksFull;
-        Duration::from_secs(if is_gradual { 100 } else { 40 })
+        if is_gradual { Duration::from_secs(100) } else { MIN_DURATION }
+    }
+
+    /// Whether the fault has lasted long enough. On a full disk, the probes first use up the
+    /// preallocated space of their segments, which grows with the age of the cluster.
+    pub(super) fn is_complete(self, elapsed: Duration, longest_stall: Duration) -> bool {
+        let awaits_stall = self == Self::AllDisksFull && longest_stall < MIN_DURATION;
+        elapsed >= if awaits_stall { MAX_DURATION } else { self.duration() }
     }
 
     /// The longest stall of a probe. `None` if it cannot make progress.

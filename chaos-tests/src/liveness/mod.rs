@@ -55,6 +55,13 @@ impl Monitor {
         })
     }
 
+    /// Whether `fault` has lasted long enough since the reset to be judged.
+    pub fn is_complete(&self, fault: Degradation) -> bool {
+        let (started, seen) = &*self.0.lock();
+        let elapsed = started.elapsed();
+        fault.is_complete(elapsed, seen.longest_stall(elapsed))
+    }
+
     /// Judges the time since the reset, and returns the longest stall. A failover may wait out
     /// `grace` twice: before an election, and before the node is fenced.
     pub fn check(&self, fault: Degradation, grace: Duration) -> anyhow::Result<Duration> {

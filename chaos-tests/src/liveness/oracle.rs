@@ -24,25 +24,35 @@ pub(super) struct Observations {
 }
 
 impl Observations {
+    /// The intervals between the successes of each probe.
+    fn stalls(&self, end: Duration) -> impl Iterator<Item = (&str, Duration, Duration)> {
+        self.successes.iter().flat_map(move |(probe, times)| {
+            let starts = [Duration::ZERO].into_iter().chain(times.iter().copied());
+            starts
+                .zip(times.iter().copied().chain([end]))
+                .map(|(from, to)| (probe.as_str(), from, to))
+        })
+    }
+
+    pub(super) fn longest_stall(&self, end: Duration) -> Duration {
+        self.stalls(end).map(|(_, from, to)| to - from).max().unwrap_or_default()
+    }
+
     /// Returns the longest stall.
     pub(super) fn check(
         &self,
         end: Duration,
         limit: impl Fn(&str) -> Option<Duration>,
     ) -> anyhow::Result<Duration> {
-        let mut longest = Duration::ZERO;
-        for (probe, times) in &self.successes {
-            for (&from, &to) in [Duration::ZERO].iter().chain(times).zip(times.iter().chain([&end]))
-            {
-                longest = longest.max(to - from);
-                let stall = format_args!("{probe} stalled from {from:.1?} to {to:.1?}");
-                ensure!(limit(probe).is_none_or(|limit| to - from <= limit), "{stall}");
-                for (node, call) in &self.healthy {
-                    let is_false = from + MAX_UNREPORTED_STALL <= call.start && call.end <= to;
-                    ensure!(!is_false, "{stall}, but node {node} reported `healthy` at {call:.1?}");
-                }
+        for (probe, from, to) in self.stalls(end) {
+            let stall = format_args!("{probe} stalled from {from:.1?} to {to:.1?}");
+            ensure!(limit(probe).is_none_or(|limit| to - from <= limit), "{stall}");
+            for (node, call) in &self.healthy {
+                let is_false = from + MAX_UNREPORTED_STALL <= call.start && call.end <= to;
+                ensure!(!is_false, "{stall}, but node {node} reported `healthy` at {call:.1?}");
             }
         }
+        let longest = self.longest_stall(end);
         let expects_progress = self.successes.keys().any(|probe| limit(probe).is_some());
         ensure!(expects_progress || longest > MAX_UNREPORTED_STALL, "the fault stopped no client");
         for node in self.fenced.values().flatten() {

@@ -150,7 +150,9 @@ impl Hand {
         let grace = self.longest_grace().await?;
         let degraded = Degraded::start(world, self.cluster.members(), fault, target)?;
         monitor.reset();
-        tokio::time::sleep(fault.duration()).await;
+        while !monitor.is_complete(fault) {
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
         let verdict = monitor
             .check(fault, grace)
             .with_context(|| format!("node {target}, grace {grace:.1?}"));

@@ -42,6 +42,9 @@ impl Cluster {
         }
         monitor.reset();
         self.run_for(fault.duration())?;
+        while !monitor.is_complete(fault) {
+            self.run_for(Duration::from_secs(1))?;
+        }
         trace::told(&format!(
             "{fault:?}: the longest stall took {:.1?}",
             monitor.check(fault, std::time::Duration::ZERO)?
