@@ -121,6 +121,14 @@ pub enum Event {
         /// Id of the leading node.
         leader: NodeId,
     },
+    /// A repair found that the leader has another epoch at a damaged offset than this log. A truncation
+    /// that waits for that repair would never complete.
+    EpochMismatch {
+        /// The epoch in which the leader was asked.
+        leader_epoch: LeaderEpoch,
+        /// The damaged offset.
+        offset: Offset,
+    },
     /// The leader pushed records.
     Data {
         /// The session of these records.

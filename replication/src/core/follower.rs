@@ -13,6 +13,8 @@ use ottla_proto::{LeaderEpoch, NodeId, Offset};
 enum Phase {
     /// Waiting for earlier log operations.
     Settling,
+    /// Waiting for a truncation, which may have to wait for a repair.
+    Truncating { to: Offset },
     /// The leader was asked to serve this session.
     Following {
         of: SessionRef,
@@ -54,7 +56,7 @@ impl Follower {
     pub(super) fn next_deadline(&self) -> Option<Millis> {
         match self.phase {
             Phase::Waiting { retry_at } => Some(retry_at),
-            Phase::Settling | Phase::Following { .. } => None,
+            Phase::Settling | Phase::Truncating { .. } | Phase::Following { .. } => None,
         }
     }
 
@@ -101,6 +103,14 @@ impl Follower {
             Event::Diverging { of, epoch, end, local: known } if self.belongs(of) => {
                 self.on_diverging(local, epoch, end, known, now, out);
             }
+            Event::EpochMismatch { leader_epoch, offset } if leader_epoch == local.epoch() => {
+                // Outside a truncation, the leader may have accepted the log, whose epochs are then wrong.
+                if let Phase::Truncating { to } = self.phase
+                    && (local.protected().max(local.log.start)..to).contains(&offset)
+                {
+                    self.truncate(local, offset, out);
+                }
+            }
             Event::FollowRefused { of, refusal } if self.is_session(of.session) => {
                 match refusal {
                     // Only the leader of the current epoch may cause a reset of the log.
@@ -140,7 +150,7 @@ impl Follower {
 
     fn begin_again(&mut self, local: &mut Local, out: &mut Vec<Effect>) {
         // A truncation under way starts a new session by itself.
-        if !matches!(self.phase, Phase::Settling) {
+        if !matches!(self.phase, Phase::Settling | Phase::Truncating { .. }) {
             self.phase = Phase::Settling;
             out.push(Effect::Inspect { stage: local.next_stage() });
         }
@@ -243,11 +253,14 @@ impl Follower {
             (None, _) => local.log.end,
         };
         let to = own.min(end).min(local.log.end);
-        if self.rejects_truncation(local, to, now, out) {
-            return;
+        if !self.rejects_truncation(local, to, now, out) {
+            self.truncate(local, to, out);
         }
+    }
+
+    fn truncate(&mut self, local: &mut Local, to: Offset, out: &mut Vec<Effect>) {
         let stage = local.next_stage();
-        self.phase = Phase::Settling;
+        self.phase = Phase::Truncating { to };
         out.push(if to < local.log.start {
             Effect::Reset { stage, start: to }
         } else {

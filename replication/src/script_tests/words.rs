@@ -214,6 +214,10 @@ impl Words {
                 end: self.required("end"),
                 local: self.known(),
             },
+            "epoch-mismatch" => Event::EpochMismatch {
+                leader_epoch: of.leader_epoch,
+                offset: self.required("offset"),
+            },
             "refused" => Event::FollowRefused { of, refusal: self.refusal() },
             other => panic!("unknown command `{other}`"),
         }

@@ -9,7 +9,9 @@ use crate::{
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use ottla_commitlog::data_dir::{DataDir, DataDirs, Owner};
-use ottla_commitlog::format::{BatchOptions, NewRecord, ValidBatch, decode_records, encode_batch};
+use ottla_commitlog::format::{
+    BatchOptions, NewRecord, ValidBatch, batch_headers, decode_records, encode_batch,
+};
 use ottla_commitlog::vfs::{RealVfs, SimVfs, Space, Vfs, create_dir_durably};
 use ottla_commitlog::{DEFAULT_HOT_TAIL_BYTES, Shared};
 use ottla_metadata::controller::{
@@ -496,8 +498,15 @@ impl Node {
     pub(super) fn log_bytes(&self, id: PartitionId) -> bytes::Bytes {
         let partition = self.partition(id);
         let log = partition.log().expect("open");
-        let bounds = log.bounds();
-        log.read(bounds.start, bounds.end, usize::MAX).expect("readable")
+        let (bounds, mut bytes) = (log.bounds(), Vec::new());
+        let mut next = bounds.start;
+        // A read ends with its segment.
+        while next < bounds.end {
+            let batches = log.read(next, bounds.end, usize::MAX).expect("readable");
+            next = batch_headers(&batches).flatten().last().expect("a batch").0.next_offset();
+            bytes.extend(batches);
+        }
+        bytes.into()
     }
 }
 

@@ -2,6 +2,8 @@
 
 use super::cluster::{PATIENCE, Three};
 use crate::{Acks, Limits};
+use ottla_commitlog::format::batch_headers;
+use ottla_commitlog::vfs::Vfs;
 use ottla_proto::{LeaderEpoch, NodeId};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -82,5 +84,47 @@ async fn a_leader_whose_unreplicated_batch_is_damaged_resigns_and_rejoins() {
     new.produce("t", "later").await.expect("acknowledged");
     assert_eq!(new.read_all("t").await, ["committed", "later"]);
     assert_eq!(three.node(old).log_bytes(id), new.log_bytes(id));
+    three.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_lost_an_epoch_with_its_batches_truncates_and_rejoins() {
+    let mut three = Three::without_memory().await;
+    // A journal would repair the batches.
+    let id = three.quorum.create_topic("t", &[("durability", "memory")]);
+    let all = [1, 2, 3].map(NodeId);
+    for values in [["a", "b"], ["c", "d"]] {
+        let leader = three.quorum.leader(id);
+        for value in values {
+            three.node(leader).produce("t", value).await.expect("acknowledged");
+        }
+        three.take(leader).die().await;
+        three.restart(leader).await;
+        three.until_isr(id, &all).await;
+    }
+    let (old, followers) = (three.quorum.leader(id), three.quorum.followers(id));
+    for &node in &followers {
+        three.take(node).stop().await;
+    }
+    three.node(old).produce_with("t", "lost", Acks::Leader, PATIENCE).await.expect("appended");
+    let dir = three.node(old).partition(id).log().expect("open").dir().to_owned();
+    let batches = three.node(old).log_bytes(id);
+    three.take(old).die().await;
+    for &node in &followers {
+        three.resume(node).await;
+    }
+    let new = three.quorum.leader(id);
+    three.node(new).produce("t", "new").await.expect("acknowledged");
+
+    // The magic bytes of "b" to "d". Nothing else records the epoch of "c".
+    let (vfs, segment) = (&three.machine(old).vfs, dir.join(format!("{:020}.log", 0)));
+    for (_, range) in batch_headers(&batches).flatten().skip(1).take(3) {
+        vfs.corrupt(&segment, range.start as u64 + 16, 1).expect("exists");
+    }
+    vfs.remove_file(&dir.join("leader-epoch-checkpoint")).expect("exists");
+    three.restart(old).await;
+    three.until_isr(id, &all).await;
+    assert_eq!(three.node(new).read_all("t").await, ["a", "b", "c", "d", "new"]);
+    assert_eq!(three.node(old).log_bytes(id), three.node(new).log_bytes(id));
     three.end().await;
 }

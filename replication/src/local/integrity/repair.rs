@@ -3,6 +3,7 @@
 //! The replica keeps its role meanwhile. Reads of the damaged batches fail with a retriable error.
 
 use super::copies::{Copies, Source};
+use crate::core::Event;
 use crate::core::repair::{
     Action, Compaction, Evidence, Fit, Response, fit, may_start_at, without_copy,
 };
@@ -77,6 +78,7 @@ pub(super) async fn run(context: &Context) {
                 copies: Copies::new(context, partition.id),
                 holes: Vec::new(),
                 has_given_up: false,
+                blocks_truncation: false,
             };
             if let Err(error) = job().set_aside_given_up().await {
                 let message = format!("failed to set lost records aside; will retry: {error}");
@@ -85,7 +87,8 @@ pub(super) async fn run(context: &Context) {
             let mut holes = Vec::new();
             for damage in log.damage() {
                 let key = (partition.id, damage.offset, damage.diverges_at);
-                let retry = job().attempt(damage.offset, earlier.remove(&key)).await;
+                let job = Job { blocks_truncation: damage.diverges_at.is_some(), ..job() };
+                let retry = job.attempt(damage.offset, earlier.remove(&key)).await;
                 holes.extend(retry.iter().flat_map(|retry| retry.holes.clone()));
                 retries.extend(retry.map(|retry| (key, retry)));
             }
@@ -144,6 +147,8 @@ struct Job<'a> {
     holes: Vec<Range<Offset>>,
     /// Whether offsets were left out whose loss an operator has accepted.
     has_given_up: bool,
+    /// Whether a truncation has failed because of the damage.
+    blocks_truncation: bool,
 }
 
 impl Job<'_> {
@@ -280,6 +285,7 @@ impl Job<'_> {
             ..Default::default()
         };
         let mut silent = self.witnesses();
+        let state = self.context.image().partitions.get(&self.partition.id).cloned();
         for source in self.copies.sources() {
             let is_in_sync = self.is_in_sync_with(source, wanted.end);
             let Some(response) = self.copies.batches(source, wanted.clone()).await else {
@@ -289,8 +295,17 @@ impl Job<'_> {
             let ReadReplicaResponse { log_start, next_offset, .. } = response;
             evidence.responses.push(Response { is_in_sync, log_start, next_offset });
             evidence.is_in_bucket |= source == Source::Bucket && !response.batches.is_empty();
+            let is_mismatch =
+                self.blocks_truncation && self.has_other_epoch(&response.batches, wanted.start);
             if self.append(repair, &wanted, response, is_in_sync).await? {
                 return Ok(());
+            }
+            if let Some(state) = &state
+                && is_mismatch
+                && state.leader.map(Source::Replica) == Some(source)
+            {
+                let (leader_epoch, offset) = (state.leader_epoch, wanted.start);
+                self.partition.send(Message::Event(Event::EpochMismatch { leader_epoch, offset }));
             }
         }
         evidence.has_silent_witness = !silent.is_empty();
@@ -325,6 +340,14 @@ impl Job<'_> {
         has_advanced
             .then_some(())
             .ok_or(RepairError::NoCopy(self.holes.first().unwrap_or(&wanted).start))
+    }
+
+    /// Whether `batches` have another leader epoch at `offset` than this log.
+    fn has_other_epoch(&self, batches: &[u8], offset: Offset) -> bool {
+        batch_headers(batches).map_while(Result::ok).any(|(header, _)| {
+            (header.base_offset..header.next_offset()).contains(&offset)
+                && self.log.epoch_of(offset).is_some_and(|own| own != header.leader_epoch)
+        })
     }
 
     /// Returns whether the response had usable batches.

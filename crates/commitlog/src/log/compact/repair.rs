@@ -222,7 +222,8 @@ impl Repair {
             // The log can start within a batch, and replicas merge placeholders differently.
             let is_first = self.new.size == 0 && wanted.start <= log_start;
             let lowest = if is_first { self.new.segment.base } else { wanted.start };
-            let part = header.base_offset.max(lowest)..header.next_offset().min(wanted.end);
+            let end = wanted.end.min(self.split_offset);
+            let part = header.base_offset.max(lowest)..header.next_offset().min(end);
             if part != (header.base_offset..header.next_offset()) {
                 let Some(placeholder) = part_of_placeholder(&header, part) else { break };
                 batch = placeholder.freeze();

@@ -397,3 +397,31 @@ fn a_truncation_within_lost_batches_needs_no_copy_of_the_diverged_ones() {
     log.truncate_to(end).expect("truncates");
     assert_intact(&vfs, &source);
 }
+
+#[test]
+fn a_truncation_within_lost_batches_takes_part_of_a_placeholder_that_continues_beyond_it() {
+    let vfs = SimVfs::new();
+    let log = replica(&vfs, OpenMode::Recover);
+    fill(&log, 2, 2);
+    fill(&log, 2, 4);
+    log.finish_segment().expect("rolls");
+    log.close().expect("closes");
+    vfs.open(&log_path(dir(), 0)).and_then(|file| file.set_len(10)).expect("exists");
+    let log = replica(&vfs, OpenMode::Clean);
+    assert!(log.note_corruption(&log.truncate_to(2).expect_err("damaged")));
+    let compacted = crate::format::encode_placeholder(&crate::format::Placeholder {
+        base_offset: 0,
+        last_offset: 5,
+        leader_epoch: LeaderEpoch(2),
+        max_timestamp_ms: NOW,
+        timestamp_type: Default::default(),
+        producer: None,
+        transactional: false,
+        control: false,
+    });
+    let mut repair = log.start_repair(0).expect("starts");
+    repair.append(&compacted.freeze(), false).expect("appends");
+    assert!(repair.finish().expect("finishes"));
+    log.truncate_to(2).expect("truncates");
+    assert_eq!((log.bounds().end, scrub(&log)), (2, 0));
+}
