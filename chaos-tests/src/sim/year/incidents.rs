@@ -19,8 +19,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 const DURABLE: [&str; 4] = [PLAIN, COMPACTED, INDEXED, TIERED];
 
-/// The time in which all nodes but one elect leaders after a crash.
-const ELECTION_TIME: Duration = Duration::from_secs(7);
+/// The time in which all nodes but one elect leaders after a crash: a survey that times out,
+/// `election_wait_ms`, and the session of the absent node under the new controller.
+const ELECTION_TIME: Duration = Duration::from_secs(8);
 
 /// The time in which the cluster must have excluded a half-connected node.
 const DETECTION_TIME: Duration = Duration::from_secs(15);
