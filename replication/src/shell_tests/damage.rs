@@ -1,10 +1,15 @@
 //! Replicas with damage that no other copy can repair, or that no checksum covers.
 
-use super::cluster::{PATIENCE, Three};
+use super::cluster::{PATIENCE, Three, values_of};
 use crate::{Acks, Limits};
+use ottla_commitlog::Rewind;
 use ottla_commitlog::format::batch_headers;
 use ottla_commitlog::vfs::Vfs;
-use ottla_proto::{LeaderEpoch, NodeId};
+use ottla_metadata::controller::{Command, MirrorAction, MirrorCommand};
+use ottla_metadata::records::MirrorCheckpoint;
+use ottla_proto::{LeaderEpoch, NodeId, PartitionId};
+
+const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_replaces_a_batch_whose_epoch_starts_later_on_the_leader() {
@@ -87,12 +92,11 @@ async fn a_leader_whose_unreplicated_batch_is_damaged_resigns_and_rejoins() {
     three.end().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_lost_an_epoch_with_its_batches_truncates_and_rejoins() {
+/// Commits "a" to "d" in two leader epochs, and starts a third one.
+async fn two_epochs() -> (Three, PartitionId) {
     let mut three = Three::without_memory().await;
     // A journal would repair the batches.
     let id = three.quorum.create_topic("t", &[("durability", "memory")]);
-    let all = [1, 2, 3].map(NodeId);
     for values in [["a", "b"], ["c", "d"]] {
         let leader = three.quorum.leader(id);
         for value in values {
@@ -100,31 +104,70 @@ async fn a_follower_that_lost_an_epoch_with_its_batches_truncates_and_rejoins() 
         }
         three.take(leader).die().await;
         three.restart(leader).await;
-        three.until_isr(id, &all).await;
+        three.until_isr(id, &ALL).await;
     }
+    (three, id)
+}
+
+/// Kills `node` and damages the magic bytes of "b" to "d". Nothing else records the epoch of "c".
+async fn lose_second_epoch(three: &mut Three, node: NodeId, id: PartitionId) {
+    let dir = three.node(node).partition(id).log().expect("open").dir().to_owned();
+    let batches = three.node(node).log_bytes(id);
+    three.take(node).die().await;
+    let (vfs, segment) = (&three.machine(node).vfs, dir.join(format!("{:020}.log", 0)));
+    for (_, range) in batch_headers(&batches).flatten().skip(1).take(3) {
+        vfs.corrupt(&segment, range.start as u64 + 16, 1).expect("exists");
+    }
+    vfs.remove_file(&dir.join("leader-epoch-checkpoint")).expect("exists");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_lost_an_epoch_with_its_batches_truncates_and_rejoins() {
+    let (mut three, id) = two_epochs().await;
     let (old, followers) = (three.quorum.leader(id), three.quorum.followers(id));
     for &node in &followers {
         three.take(node).stop().await;
     }
     three.node(old).produce_with("t", "lost", Acks::Leader, PATIENCE).await.expect("appended");
-    let dir = three.node(old).partition(id).log().expect("open").dir().to_owned();
-    let batches = three.node(old).log_bytes(id);
-    three.take(old).die().await;
+    lose_second_epoch(&mut three, old, id).await;
     for &node in &followers {
         three.resume(node).await;
     }
     let new = three.quorum.leader(id);
     three.node(new).produce("t", "new").await.expect("acknowledged");
 
-    // The magic bytes of "b" to "d". Nothing else records the epoch of "c".
-    let (vfs, segment) = (&three.machine(old).vfs, dir.join(format!("{:020}.log", 0)));
-    for (_, range) in batch_headers(&batches).flatten().skip(1).take(3) {
-        vfs.corrupt(&segment, range.start as u64 + 16, 1).expect("exists");
-    }
-    vfs.remove_file(&dir.join("leader-epoch-checkpoint")).expect("exists");
     three.restart(old).await;
-    three.until_isr(id, &all).await;
+    three.until_isr(id, &ALL).await;
     assert_eq!(three.node(new).read_all("t").await, ["a", "b", "c", "d", "new"]);
     assert_eq!(three.node(old).log_bytes(id), three.node(new).log_bytes(id));
+    three.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_follower_that_lost_an_epoch_with_its_batches_rejoins_after_a_failback() {
+    let (mut three, id) = two_epochs().await;
+    let (leader, damaged) = (three.quorum.leader(id), three.quorum.followers(id)[0]);
+    three.node(leader).produce("t", "own").await.expect("acknowledged");
+    lose_second_epoch(&mut three, damaged, id).await;
+
+    let mirror = |action| {
+        let command = MirrorCommand { name: "east".to_owned(), action };
+        three.quorum.submit(Command::Mirror(Box::new(command))).expect("accepted");
+    };
+    mirror(MirrorAction::Create { link: Default::default(), adopt: vec![(id.topic, [1; 16])] });
+    let image = three.quorum.image();
+    let epoch = image.partitions[&id].leader_epoch;
+    let checkpoint = MirrorCheckpoint {
+        version: image.mirrors.checkpoint(id).version + 1,
+        rewind: Some(Rewind { epoch: epoch.next(), offset: 4, resets: false }),
+        ..Default::default()
+    };
+    mirror(MirrorAction::Checkpoints(vec![(id, epoch, checkpoint)]));
+
+    three.restart(damaged).await;
+    three.until_isr(id, &ALL).await;
+    let batches = three.node(damaged).log_bytes(id);
+    assert_eq!(values_of(&batches), ["a", "b", "c", "d"]);
+    assert_eq!(batches, three.node(leader).log_bytes(id));
     three.end().await;
 }

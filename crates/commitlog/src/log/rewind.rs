@@ -82,7 +82,10 @@ impl Log {
         Rewind { offset, resets, .. }: Rewind,
         now_ms: i64,
     ) -> Result<(), LogError> {
-        self.set_aside_tail(offset, now_ms)?;
+        // An attempt that failed on damaged batches has already made the copy.
+        if self.damage().iter().all(|damage| damage.diverges_at != Some(offset)) {
+            self.set_aside_tail(offset, now_ms)?;
+        }
         if resets || offset < self.bounds().start {
             self.reset_to(offset)
         } else {

@@ -83,7 +83,8 @@ impl Actor {
                         self.log.pending_rewind(self.replica.status().leader_epoch)
                 {
                     tracing::info!(partition = %id, to = rewind.offset, "log truncated for a failback");
-                    self.ops.push(Op::Rewind(stage, rewind));
+                    let is_leader = matches!(on_the_log, Effect::StartEpoch { .. });
+                    self.ops.push(Op::Rewind { stage, rewind, is_leader });
                 }
                 if let Some(op) = self.op(on_the_log, payload) {
                     self.ops.push(op);

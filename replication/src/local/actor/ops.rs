@@ -96,7 +96,11 @@ pub(super) enum Op {
     },
     RaiseStart(Stage, Offset),
     /// Precedes the operation with which a role starts.
-    Rewind(Stage, ottla_commitlog::Rewind),
+    Rewind {
+        stage: Stage,
+        rewind: ottla_commitlog::Rewind,
+        is_leader: bool,
+    },
     Write(Stage, LeaderEpoch, Writes),
     Copy(Stage, Vec<CopiedBatches>),
 }
@@ -154,7 +158,7 @@ impl Op {
             | Self::Truncate(stage, ..)
             | Self::Reset { stage, .. }
             | Self::RaiseStart(stage, _)
-            | Self::Rewind(stage, _)
+            | Self::Rewind { stage, .. }
             | Self::Write(stage, ..)
             | Self::Copy(stage, _) => *stage,
         }
@@ -213,7 +217,7 @@ impl Op {
         match self {
             Self::Truncate(..)
             | Self::Reset { .. }
-            | Self::Rewind(..)
+            | Self::Rewind { .. }
             | Self::StartEpoch(_, _, Some(_)) => true,
             Self::Write(_, _, writes) => {
                 writes.batches.first().is_some_and(|it| it.log_start().is_some())
@@ -353,8 +357,11 @@ fn carry_out(log: &Log, op: Op, now_ms: i64) -> Done {
             Ok(()) => return Done::StartRaised,
             failed => (stage, failed),
         },
-        Op::Rewind(stage, rewind) => match log.rewind(rewind, now_ms) {
+        Op::Rewind { stage, rewind, is_leader } => match log.rewind(rewind, now_ms) {
             Ok(()) => return Done::Rewound,
+            // The repair may never succeed. A follower instead truncates when its leader reports the
+            // divergence, like one that was down during the whole failback.
+            Err(error) if !is_leader && log.note_corruption(&error) => return Done::Rewound,
             failed => (stage, failed),
         },
         Op::Inspect(stage) => (stage, Ok(())),

@@ -425,3 +425,16 @@ fn a_truncation_within_lost_batches_takes_part_of_a_placeholder_that_continues_b
     log.truncate_to(2).expect("truncates");
     assert_eq!((log.bounds().end, scrub(&log)), (2, 0));
 }
+
+#[test]
+fn a_rewind_that_waits_for_a_repair_sets_the_tail_aside_once() {
+    let (vfs, bases) = written();
+    vfs.open(&log_path(dir(), bases[1])).and_then(|file| file.set_len(10)).expect("exists");
+    let log = replica(&vfs, OpenMode::Clean);
+    let rewind = crate::Rewind { epoch: LeaderEpoch(9), offset: bases[1] + 2, resets: false };
+    let has_copy = [NOW, NOW + 1].map(|now_ms| {
+        assert!(log.note_corruption(&log.rewind(rewind, now_ms).expect_err("damaged")));
+        vfs.list(&crate::data_dir::set_aside::tail_dir(dir(), now_ms)).is_ok()
+    });
+    assert_eq!(has_copy, [true, false]);
+}
