@@ -70,6 +70,8 @@ pub const SCENARIOS: &[Scenario] = &[
     scenario("slow_links_for_an_election", 3, 1_500, slow_links),
     scenario("full_disks_at_snapshots", 3, 1_500, full_disks),
     scenario("a_metadata_log_comes_back_shorter", 3, 1_500, shorter_log),
+    scenario("a_restored_and_a_lagging_voter_return_first", 3, 1_500, restored_and_lagging_voter),
+    scenario("a_leaders_clock_passes_the_retention_time", 3, 1_500, clock_passes_retention),
     Scenario {
         extras: Extras { kafka_clients: true, ..Extras::NONE },
         ..scenario("end_txn_arrives_in_the_next_transaction", 3, 1_500, late_end_txn)
@@ -454,6 +456,31 @@ fn shorter_log() -> Vec<Step> {
         Step::Operate(Op::Create("after")),
         Step::Start(Who::Second),
         Step::Operate(Op::Whole("after")),
+    ]
+}
+
+/// The two form a majority that lacks a committed topic, so they must wait for the third voter.
+fn restored_and_lagging_voter() -> Vec<Step> {
+    vec![
+        Step::Kill(Who::Second),
+        Step::CopyDisk(Who::First),
+        Step::Operate(Op::Create("committed")),
+        Step::Kill(Who::Leader),
+        Step::RestoreDisk(Who::First),
+        Step::Start(Who::First),
+        Step::Start(Who::Second),
+        Step::For(2_500),
+        Step::Start(Who::Leader),
+        Step::Operate(Op::Whole("committed")),
+    ]
+}
+
+fn clock_passes_retention() -> Vec<Step> {
+    vec![
+        Step::Await(Sign::Acknowledged, SOON),
+        Step::For(1_000),
+        Step::ClockAhead(Who::Leader, 30),
+        Step::For(4_000),
     ]
 }
 

@@ -3,8 +3,10 @@
 use super::cluster::{Cluster, LATENCY, name};
 use super::faults::{Stage, Undo};
 use super::operator::Request;
+use super::storage::DAY_MS;
 use super::story::{Op, Sign, Step, Story, Who};
-use super::{network, trace};
+use super::{network, os, trace};
+use crate::damage::Files;
 use anyhow::Context as _;
 use ottla_client::ClientError;
 use ottla_commitlog::vfs::{Fault as DiskFault, FaultRule, Operation};
@@ -37,6 +39,8 @@ struct Cast {
     acknowledged: u64,
     /// The node that was hit last; at first, the leader.
     hit: u64,
+    /// From [`Step::CopyDisk`].
+    disk_copy: Files,
 }
 
 impl Cast {
@@ -48,7 +52,8 @@ impl Cast {
         let followers = [followers.next(), followers.next()];
         let other = nodes.iter().copied().find(|node| !roles.replicas.contains(node));
         let (controller, acknowledged, hit) = (view.controller, 0, leader);
-        Some(Self { partition, leader, followers, controller, other, acknowledged, hit })
+        let disk_copy = Files::new();
+        Some(Self { partition, leader, followers, controller, other, acknowledged, hit, disk_copy })
     }
 
     fn is(&self, who: Who, stage: &Stage<'_>) -> Option<u64> {
@@ -114,6 +119,7 @@ impl Cluster {
         let mut undo = vec![Undo::GoOn, Undo::DiskSpeed];
         undo.extend(left.cuts.into_iter().chain(left.isolated.into_iter().map(|(_, undo)| undo)));
         undo.extend(left.slow.into_iter().map(|(one, other)| Undo::LinkLatency(one, other)));
+        undo.extend(left.skewed.into_iter().map(Undo::Clock));
         undo.extend(left.down.into_iter().map(Undo::Start));
         Ok(undo)
     }
@@ -149,6 +155,20 @@ impl Cluster {
                 cast.hit = node;
                 self.cut_metadata_log(node, bytes)?;
                 left.down.push(node);
+            }
+            Step::CopyDisk(who) => {
+                let Some(node) = there(who) else { return Ok(()) };
+                cast.disk_copy = self.files(node)?;
+            }
+            Step::RestoreDisk(who) => {
+                let Some(node) = there(who) else { return Ok(()) };
+                self.hit(step, node, left)?;
+                self.revert(node, &cast.disk_copy)?;
+            }
+            Step::ClockAhead(who, days) => {
+                let Some(node) = there(who) else { return Ok(()) };
+                os::set_skew(self.nodes[&node].added, days * DAY_MS);
+                left.skewed.push(node);
             }
             Step::Join => left.cuts.drain(..).for_each(|undo| self.end(undo)),
             Step::PowerLossOfAll(seed) => {
@@ -302,5 +322,6 @@ struct Left {
     cuts: Vec<Undo>,
     isolated: Vec<(u64, Undo)>,
     slow: Vec<(u64, u64)>,
+    skewed: Vec<u64>,
     down: Vec<u64>,
 }

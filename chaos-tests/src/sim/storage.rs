@@ -13,7 +13,7 @@ use std::io;
 
 use std::time::Duration;
 
-const DAY_MS: i64 = 86_400_000;
+pub(super) const DAY_MS: i64 = 86_400_000;
 
 /// Nodes that all stop wait for a controller that has already left.
 const STOPPED_WITHIN: Duration = Duration::from_secs(8);

@@ -102,6 +102,12 @@ pub enum Step {
     MakeRoom,
     /// The process is killed, and its metadata log loses so many synced bytes at the end.
     CutLog(Who, u64),
+    /// Copies its files, as a snapshot of its disk would.
+    CopyDisk(Who),
+    /// The process is killed, and its files return to that copy.
+    RestoreDisk(Who),
+    /// Its clock is so many days ahead, until the window ends.
+    ClockAhead(Who, i64),
     /// A Kafka client's coordinator fails during one transaction, and returns during the next.
     Interrupt(Interruption),
     /// So many milliseconds pass.

@@ -45,6 +45,8 @@ scenarios! {
     scenario_slow_links "slow_links_for_an_election"
     scenario_full_disks "full_disks_at_snapshots"
     scenario_shorter_log "a_metadata_log_comes_back_shorter"
+    scenario_restored_and_lagging_voter "a_restored_and_a_lagging_voter_return_first"
+    scenario_clock_passes_retention "a_leaders_clock_passes_the_retention_time"
     scenario_late_end_txn "end_txn_arrives_in_the_next_transaction"
     scenario_28 "28_no_fault"
 }
