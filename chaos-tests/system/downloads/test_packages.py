@@ -111,6 +111,7 @@ def test_chart_with_the_image(tmp_path, tmp_path_factory, stack):
     run("sh", "-c", 'gzip -dc "$0" >image.tar', download("*-image-*-amd64.*"), cwd=tmp_path)
     machine.ctr("images", "import", tmp_path / "image.tar")
     machine.import_kubectl()
+    machine.add_volumes()
     site = Installation(tmp_path, machine.kubeconfig, machine.prefix, f"ottla:{VERSION}")
     site.run("bash", "-ec", blocks("Install")[0].replace(CHART, str(download("*-chart-*"))))
     site.ottla("topic", "create", "lines")
