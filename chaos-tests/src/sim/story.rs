@@ -106,7 +106,7 @@ pub enum Step {
     CopyDisk(Who),
     /// The process is killed, and its files return to that copy.
     RestoreDisk(Who),
-    /// Its clock is so many days ahead, until the window ends.
+    /// Advances the node's wall clock by this number of days until the window ends.
     ClockAhead(Who, i64),
     /// A Kafka client's coordinator fails during one transaction, and returns during the next.
     Interrupt(Interruption),
