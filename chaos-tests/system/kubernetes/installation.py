@@ -92,6 +92,16 @@ class Installation:
     def pod_ids(self) -> list[str]:
         return [pod["metadata"]["uid"] for pod in self.get("pods")]
 
+    def kill_pods(self, *nodes: int) -> None:
+        def pods() -> dict[str, str]:
+            return {it["metadata"]["name"]: it["metadata"]["uid"] for it in self.get("pods")}
+
+        names, old = [f"ottla-{node}" for node in nodes], pods()
+        # kubectl 1.34 can wait forever for pods that their StatefulSet has already replaced.
+        self.kubectl("delete", "pods", *names, "--grace-period=1", "--wait=false")
+        killed = {old[name] for name in names}
+        wait_until("the end of the pods", lambda: killed.isdisjoint(pods().values()), interval=1)
+
     def container(self, node: int) -> Any:
         """The status of a node's container; empty if there is none."""
         path = "-o=jsonpath={.status.containerStatuses[0]}"
@@ -110,7 +120,7 @@ class Installation:
 
     def assert_no_cluster_after_losing_volumes(self) -> None:
         self.kubectl("delete", "pvc", "--all", "--wait=false")
-        self.kubectl("delete", "pods", "--all", "--grace-period=1")
+        self.kill_pods(1, 2, 3)
         for node in 1, 2, 3:
             log = functools.partial(
                 self.kubectl, "logs", f"ottla-{node}", "-c=format", "--previous", check=False

@@ -101,7 +101,7 @@ def test_a_release_applies_declarations(site: Installation, helm: str) -> None:
     assert site.pod_ids() == pods
 
     site.helm("upgrade", "--set-json=pausedNodes=[1,2,3]")
-    site.kubectl("delete", "pods", "--all", "--grace-period=1")
+    site.kill_pods(1, 2, 3)
     logs = ["logs", "-l=app.kubernetes.io/name=ottla", "-c=format"]
     wait_until("pauses", lambda: site.kubectl(*logs, check=False).count("is paused"), 3, interval=1)
     for repair in "--set-json=pausedNodes=[]", "--set=updateStrategy=OnDelete":

@@ -48,7 +48,7 @@ def test_one_volume_recovers_a_secured_cluster(site, machine):
         for node in (2, 3):
             machine.send_signal(site.container(node)["containerID"], signal.SIGSTOP)
         site.kubectl("delete", "pvc", "data-ottla-2", "data-ottla-3", "--wait=false")
-        site.kubectl("delete", "pods", "ottla-2", "ottla-3", "--grace-period=1")
+        site.kill_pods(2, 3)
 
         def has_remedy():
             return "docs/recovery.md" in site.kubectl(
