@@ -7,7 +7,7 @@ use crate::operation::{Call, Operation};
 use futures::future::join_all;
 use ottla_metadata::controller::MAX_MEMBER_LAG;
 use ottla_metadata::image::{Image, Partition};
-use ottla_proto::health::{NODE_DOWN, name_nodes};
+use ottla_proto::health::{DISK_FULL, NODE_DOWN, name_nodes};
 use ottla_proto::{ApiError, Leader, LeaderEpoch, NodeId, PartitionId, v1};
 use tokio::time::{Instant, timeout_at};
 
@@ -40,7 +40,7 @@ impl Operation for v1::GetClusterHealthRequest {
             controller_id: Some(quorum.leader_id),
             ..of_metadata(&image, &members(&metadata.quorum()), &quorum)
         };
-        health.conditions = health.cluster_conditions();
+        health.conditions = cluster_conditions(&health, &reports);
         let mut silent = Vec::new();
         for (node, report) in image.brokers.values().zip(reports) {
             let Some(report) = report else {
@@ -62,6 +62,21 @@ impl Operation for v1::GetClusterHealthRequest {
             && health.address_problems.is_empty();
         Ok(health)
     }
+}
+
+/// A voter with a full disk cannot append to the metadata log. It is not down, so `NODE_DOWN` would
+/// give the wrong remedy.
+fn cluster_conditions(
+    health: &v1::GetClusterHealthResponse,
+    reports: &[Option<v1::GetClusterInfoResponse>],
+) -> Vec<v1::HealthCondition> {
+    let is_full = |node: u64| {
+        let mut conditions = reports.iter().flatten().flat_map(|report| &report.conditions);
+        conditions.any(|it| it.name == DISK_FULL.name && it.node_id == Some(node))
+    };
+    let mut health = health.clone();
+    health.silent_voters.retain(|node| !is_full(*node));
+    health.cluster_conditions()
 }
 
 async fn report_of(call: Call<'_>, node: &NodeInfo) -> Option<v1::GetClusterInfoResponse> {
@@ -131,4 +146,24 @@ fn select(
             Some(v1::PartitionRef { topic: topic.name.clone(), partition: id.index })
         })
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_voter_with_a_full_disk_is_not_down() {
+        let health = v1::GetClusterHealthResponse {
+            controller_id: Some(1),
+            silent_voters: vec![2, 3],
+            ..Default::default()
+        };
+        let full = v1::HealthCondition { node_id: Some(2), ..DISK_FULL.with("no free space") };
+        let report = v1::GetClusterInfoResponse { conditions: vec![full], ..Default::default() };
+        assert_eq!(
+            cluster_conditions(&health, &[Some(report), None]),
+            [NODE_DOWN.with("voters that are unresponsive: node 3")]
+        );
+    }
 }
