@@ -77,14 +77,19 @@ async fn compare(
         if let Some(&(offset, side)) = found.first() {
             // If the record is gone, its successor may have been compacted before the pass reached it.
             let sides = pair.read(offset, 1).await?;
-            let is_served = sides[side].records.iter().any(|it| it.offset == offset);
-            if !is_served && sides[1 - side].last_stable_offset > offset {
+            let serves = |side: usize| sides[side].records.iter().any(|it| it.offset == offset);
+            if !serves(side) && sides[1 - side].last_stable_offset > offset {
                 return None;
             }
             let (count, node) = (found.len(), [context.node_id, peer][side]);
-            let finding = format!(
-                "differs from its replica on node {peer} in {count} records: only node {node} serves the one at offset {offset}"
-            );
+            let detail = if serves(0) && serves(1) {
+                format!("they have different records at offset {offset}")
+            } else {
+                format!(
+                    "only node {node} serves the record at offset {offset} (differences: {count})"
+                )
+            };
+            let finding = format!("differs from its replica on node {peer}: {detail}");
             tracing::error!("REPLICAS_DIVERGED: {} {finding}", context.name(partition.id));
             return Some(Some(finding));
         }
