@@ -89,7 +89,7 @@ mod tests {
             segment_bytes: 4096,
             segment_ms: 7,
             index_interval_bytes: 1,
-            extends_recovery_points: true,
+            extends_checkpoints: true,
             journals_epochs: true,
             max_index_entries: LogConfig::default().max_index_entries,
             timestamp_type: TimestampType::LogAppendTime,

@@ -1,7 +1,7 @@
 //! Damages the files of nodes, and checks that the cluster repairs them.
 
 use super::application::{client_of, retry};
-use super::cluster::{Cluster, SECOND_CLUSTER};
+use super::cluster::{Cluster, SECOND_CLUSTER, name};
 
 use super::{os, trace};
 use crate::damage::{Damage, Files};
@@ -33,8 +33,22 @@ impl Cluster {
         nodes.retain(|node| node / SECOND_CLUSTER == first / SECOND_CLUSTER);
         let mut from_first = nodes.iter().copied().cycle().skip_while(|node| *node != first);
         let victims = Vec::from_iter(from_first.by_ref().take(count));
+        // A leader that is cut off appends records that it later truncates.
+        let diverges = damage == Damage::Revert && rng.random();
+        let mut cut = Vec::new();
+        if diverges {
+            cut = self.hold(
+                &[first],
+                &Vec::from_iter(nodes.iter().filter(|it| **it != first).map(|it| name(*it))),
+            );
+            self.run_for(Duration::from_secs(2))?;
+        }
         let older: Vec<_> =
             victims.iter().map(|&node| Ok((node, self.files(node)?))).collect::<io::Result<_>>()?;
+        if diverges {
+            cut.into_iter().for_each(|undo| self.end(undo));
+            self.run_for(Duration::from_secs(3))?;
+        }
         // While another node is down, commits depend on the victims' copies.
         let lagging = from_first.next().filter(|_| rng.random());
         if let Some(node) = lagging {

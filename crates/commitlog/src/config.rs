@@ -31,8 +31,8 @@ pub struct LogConfig {
     pub index_interval_bytes: u32,
     /// Most entries of an offset or time index. A segment with a full index is finished.
     pub max_index_entries: u32,
-    /// Whether recovery points have version 2, which also covers transactions.
-    pub extends_recovery_points: bool,
+    /// Whether recovery points and producer snapshots have version 2.
+    pub extends_checkpoints: bool,
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
     /// `cleanup.policy`.
@@ -140,7 +140,7 @@ impl Default for LogConfig {
             segment_ms: 7 * DAY_MS,
             index_interval_bytes: 4096,
             max_index_entries: 10 * 1024 * 1024 / 8,
-            extends_recovery_points: true,
+            extends_checkpoints: true,
             timestamp_type: TimestampType::CreateTime,
             cleanup: Cleanup { delete: true, compact: false },
             retention_ms: Some(7 * DAY_MS),

@@ -59,8 +59,10 @@ pub(crate) struct Evidence {
     pub(crate) uploaded_to: Offset,
     /// The bucket returned the batches, but the log has no leader epochs to check them against.
     pub(crate) is_in_bucket: bool,
-    /// The segment is readable, but may be from before a compaction.
+    /// The segment is readable, but may be from before a compaction or a truncation.
     pub(crate) is_outdated: bool,
+    /// Another replica has the offset in another leader epoch.
+    pub(crate) is_contradicted: bool,
     /// The offsets whose loss an operator has accepted.
     pub(crate) accepted: Vec<Range<Offset>>,
     /// A hole must reach this offset, to abort the transactions whose markers it may hide.
@@ -88,6 +90,10 @@ pub(crate) fn without_copy(evidence: &Evidence) -> Action {
     let uploaded = evidence.is_in_bucket.then_some(evidence.uploaded_to.min(missing.end));
     let deleted = starts.chain(uploaded).max();
     let deleted = deleted.filter(|below| *below > missing.start);
+    // Once both replicas are in the ISR, the other one overrules this log's epochs.
+    if deleted.is_none() && evidence.is_outdated && evidence.is_contradicted {
+        return Action::Wait;
+    }
     if deleted.is_some() || evidence.is_outdated {
         let action = deleted.map_or(Action::KeepOutdated, Action::DeleteBefore);
         return if evidence.has_silent_witness { Action::Wait } else { action };
@@ -144,6 +150,7 @@ mod tests {
         assert_eq!(decide(|it| it.uploaded_to = 20), Report(15));
         assert_eq!(decide(|it| it.is_outdated = true), KeepOutdated);
         assert_eq!(decide(|it| (it.is_outdated, it.has_silent_witness) = (true, true)), Wait);
+        assert_eq!(decide(|it| (it.is_outdated, it.is_contradicted) = (true, true)), Wait);
         assert!(may_start_at(5, 5, 0, 0) && may_start_at(8, 5, 8, 8));
         assert!(!may_start_at(8, 5, 7, 8) && !may_start_at(8, 5, 8, 7));
     }

@@ -1,13 +1,16 @@
 //! Replicas with damage that no other copy can repair, or that no checksum covers.
 
 use super::cluster::{PATIENCE, Three, values_of};
+use super::full_disk::until;
 use crate::{Acks, Limits};
 use ottla_commitlog::Rewind;
+use ottla_commitlog::checkpoint::write_plain_atomically;
 use ottla_commitlog::format::batch_headers;
 use ottla_commitlog::vfs::Vfs;
 use ottla_metadata::controller::{Command, MirrorAction, MirrorCommand};
 use ottla_metadata::records::MirrorCheckpoint;
 use ottla_proto::{LeaderEpoch, NodeId, PartitionId};
+use std::sync::Arc;
 
 const ALL: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 
@@ -169,5 +172,39 @@ async fn a_follower_that_lost_an_epoch_with_its_batches_rejoins_after_a_failback
     let batches = three.node(damaged).log_bytes(id);
     assert_eq!(values_of(&batches), ["a", "b", "c", "d"]);
     assert_eq!(batches, three.node(leader).log_bytes(id));
+    three.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_segment_from_before_a_truncation_is_replaced() {
+    let mut three = Three::without_memory().await;
+    // A journal would repair the segment.
+    let id = three.quorum.create_topic("t", &[("durability", "memory")]);
+    let (old, followers) = (three.quorum.leader(id), three.quorum.followers(id));
+    three.node(old).produce("t", "a").await.expect("acknowledged");
+    for &node in &followers {
+        three.take(node).stop().await;
+    }
+    three.node(old).produce_with("t", "x", Acks::Leader, PATIENCE).await.expect("appended");
+    let log = |three: &Three| Arc::clone(three.node(old).partition(id).log().expect("open"));
+    let segment = log(&three).dir().join(format!("{:020}.log", 0));
+    let older = three.node(old).log_bytes(id);
+    three.take(old).die().await;
+    for &node in &followers {
+        three.resume(node).await;
+    }
+    let new = three.quorum.leader(id);
+    three.node(new).produce("t", "b").await.expect("acknowledged");
+    three.restart(old).await;
+    three.until_isr(id, &ALL).await;
+    log(&three).finish_segment().expect("rolls");
+    three.node(new).produce("t", "c").await.expect("acknowledged");
+
+    three.take(old).die().await;
+    write_plain_atomically(&three.machine(old).vfs, &segment, &older).expect("writes");
+    three.restart(old).await;
+    three.until_isr(id, &ALL).await;
+    until("the segment is repaired", || log(&three).damage().is_empty()).await;
+    assert_eq!(values_of(&three.node(old).log_bytes(id)), ["a", "b", "c"]);
     three.end().await;
 }

@@ -21,7 +21,7 @@ fn lack_space(machine: &Machine, operation: Operation, path_ends_with: &str) {
     machine.vfs.fail(rule);
 }
 
-async fn until(what: &str, holds: impl Fn() -> bool) {
+pub(super) async fn until(what: &str, holds: impl Fn() -> bool) {
     let mut poll = interval(PATIENCE / 100);
     let wait = async {
         while !holds() {

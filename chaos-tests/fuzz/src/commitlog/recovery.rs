@@ -186,7 +186,7 @@ fn open(vfs: &SimVfs, key_index: Option<KeySpace>) -> Result<(Arc<Journal>, Arc<
     let config = LogConfig {
         segment_bytes: 560,
         index_interval_bytes: 64,
-        extends_recovery_points: true,
+        extends_checkpoints: true,
         tracks_purges: true,
         journaled: true,
         journals_epochs: true,

@@ -14,7 +14,6 @@ use crate::vfs::Vfs;
 use ottla_proto::Offset;
 use std::io;
 use std::path::Path;
-use std::sync::atomic::Ordering::Relaxed;
 
 impl Log {
     /// The last stable offset for a high watermark: the first record of a transaction that is
@@ -121,28 +120,15 @@ impl Log {
     }
 
     fn has_no_transactions_before(&self, segment: &Segment) -> bool {
-        snapshots::read(self.vfs(), &self.dir, segment.base)
-            .is_ok_and(|it| !it.has_seen_transactions())
+        self.read_snapshot(segment.base).is_some_and(|it| !it.has_seen_transactions())
     }
 
     /// Every transaction that started below this offset ended before the segment.
     fn stable_before(&self, segment: &Segment) -> Offset {
         *segment.stable_before.get_or_init(|| {
-            let producers = snapshots::read(self.vfs(), &self.dir, segment.base);
+            let producers = self.read_snapshot(segment.base);
             producers.map_or(0, |it| it.first_unstable(segment.base).unwrap_or(segment.base))
         })
-    }
-
-    /// Fails if records are missing between the segment and `end`.
-    pub(super) fn check_complete(&self, slot: &Slot, end: Offset) -> Result<(), LogError> {
-        let (segment, interval) = (&slot.segment, self.config().index_interval_bytes);
-        if segment.verified_end.load(Relaxed) != end {
-            let missing =
-                || LogError::corrupt(&segment.path, slot.size, "its last records are missing");
-            segment.locate(self.vfs(), end - 1, slot.size, interval)?.ok_or_else(missing)?;
-            segment.verified_end.store(end, Relaxed);
-        }
-        Ok(())
     }
 
     /// Ensures that markers in the next append can be noted: entries that an earlier full disk

@@ -92,6 +92,7 @@ impl Log {
         self.has_lost_tail.store(names.iter().any(|name| name == TAIL_LOST_FILE), Relaxed);
         self.has_lost_producers
             .store(names.iter().any(|name| name == PRODUCERS_LOST_FILE), Relaxed);
+        self.load_unverified(&names);
         Ok(())
     }
 }

@@ -3,7 +3,7 @@
 //!
 //! Not its job: the order of the steps (`open`), and checking batches (`recovery`).
 
-use super::{compact, evidence};
+use super::{compact, evidence, outdated};
 use crate::LogError;
 use crate::checkpoint;
 use crate::checkpoint::{CheckpointError, write_plain_atomically};
@@ -173,6 +173,7 @@ impl<'a> Opening<'a> {
         let mut epochs = match believed {
             Some(epochs) => epochs,
             None => {
+                let (epochs, unverified) = self.walk_epochs()?;
                 if self.set_aside.is_some() {
                     // No CRC covers either, so the batches may be what is wrong.
                     evidence::write_marker(
@@ -180,9 +181,15 @@ impl<'a> Opening<'a> {
                         self.dir,
                         "its leader epochs had to be rebuilt",
                     )?;
+                    // An interrupted reset leaves an empty checkpoint, which is no damage.
+                    if recorded != Some(Epochs::default()) {
+                        for base in unverified {
+                            outdated::write_marker(self.vfs, self.dir, base)?;
+                        }
+                    }
                 }
                 self.recovery.epochs_rebuilt = true;
-                self.walk_epochs()?
+                epochs
             }
         };
         epochs.truncate_beyond(end);
@@ -240,9 +247,9 @@ impl<'a> Opening<'a> {
     }
 
     /// Derives the epochs from the batch headers. Damaged batches get the epoch of a neighbour, which
-    /// their repair corrects.
-    fn walk_epochs(&self) -> Result<Epochs, LogError> {
-        let mut epochs = Epochs::default();
+    /// their repair corrects. Also returns the base offsets of the [unverified](outdated) segments.
+    fn walk_epochs(&self) -> Result<(Epochs, Vec<Offset>), LogError> {
+        let (mut epochs, mut unverified, mut last) = (Epochs::default(), Vec::new(), None);
         for Slot { segment, size } in &self.slots {
             let mut from = Some(Cursor { position: 0, offset: segment.base });
             while let Some(mut next) = from.take() {
@@ -259,6 +266,13 @@ impl<'a> Opening<'a> {
                                 epochs.assign(header.leader_epoch, self.start);
                             }
                             self.note_epoch(&mut epochs, &header);
+                            if let Some((base, epoch)) =
+                                last.replace((segment.base, header.leader_epoch))
+                                && base != segment.base
+                                && epoch != header.leader_epoch
+                            {
+                                unverified.push(base);
+                            }
                             previous = next;
                             next = Cursor {
                                 position: walker.position(),
@@ -282,7 +296,7 @@ impl<'a> Opening<'a> {
                 }
             }
         }
-        Ok(epochs)
+        Ok((epochs, unverified))
     }
 }
 

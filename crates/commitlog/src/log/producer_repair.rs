@@ -67,7 +67,8 @@ impl Log {
                 (state.slots[at].clone(), state.slots.get(at + 1).map(|it| it.segment.base))
             };
             let _writer = end.is_none().then_some(writer);
-            let (segment, snapshot) = (&slot.segment, producers.encode(next));
+            let segment = &slot.segment;
+            let snapshot = self.encode_snapshot(&producers, &self.state.read().epochs, next);
             let mut index = TxnIndex::empty(&segment.path);
             let mut note = |aborted| index.note(aborted);
             let reached = snapshots::replay(
@@ -84,12 +85,9 @@ impl Log {
             if self.bounds().start > next || self.state.read().generation != generation {
                 break;
             }
-            if Some(reached?) < end {
-                return Err(LogError::corrupt(
-                    &segment.path,
-                    slot.size,
-                    "its last records are missing",
-                ));
+            reached?;
+            if let Some(end) = end {
+                self.check_complete(&slot, end)?;
             }
             let failed = |error| LogError::io("write", &self.dir, error);
             snapshots::write_durably(vfs, &self.dir, next, &snapshot).map_err(failed)?;

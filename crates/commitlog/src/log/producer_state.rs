@@ -200,7 +200,7 @@ impl Log {
     pub(super) fn take_snapshot(&self, end: Offset) {
         let (bytes, old) = {
             let state = self.state.read();
-            (state.producers.encode(end), state.stray_snapshot())
+            (self.encode_snapshot(&state.producers, &state.epochs, end), state.stray_snapshot())
         };
         let written = snapshots::write_durably(self.vfs(), &self.dir, end, &bytes);
         self.replace_snapshot(old, end, written);
@@ -223,7 +223,8 @@ impl Log {
             if empty && state.producers.is_untouched() || state.snapshot == Some(state.end) {
                 return;
             }
-            (state.producers.encode(state.end), state.end, state.stray_snapshot())
+            let bytes = self.encode_snapshot(&state.producers, &state.epochs, state.end);
+            (bytes, state.end, state.stray_snapshot())
         };
         let written = snapshots::write(self.vfs(), &self.dir, end, &bytes);
         self.replace_snapshot(old, end, written);

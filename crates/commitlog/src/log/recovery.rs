@@ -154,7 +154,11 @@ fn begin(opening: &mut Opening<'_>, slot: &Slot) -> Result<Scan, LogError> {
     if let Some(point) = opening.point.as_mut().filter(|point| point.position <= slot.size) {
         let aborted = point.extension.map(|it| it.aborted).unwrap_or_default();
         let restored = match segment.truncate_index(vfs, point.position, point.next, interval) {
-            Ok(()) => {
+            // One of the two files may be from before a truncation.
+            Ok(Some(last)) if last.leader_epoch != point.epoch => {
+                Err(format!("the batch before it has leader epoch {}", last.leader_epoch))
+            }
+            Ok(_) => {
                 segment.aborted.lock().restore(vfs, aborted).map_err(|error| error.to_string())
             }
             Err(LogError::Corrupt { reason, .. }) => Err(reason),

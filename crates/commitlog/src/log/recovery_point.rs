@@ -160,7 +160,7 @@ impl Log {
         let written = self.points.lock().written;
         // A scan must find known damage again.
         let is_damaged = self.has_lost_producers() || !self.damage.lock().is_empty();
-        let (is_extended, state) = (self.config().extends_recovery_points, self.state.read());
+        let (is_extended, state) = (self.config().extends_checkpoints, self.state.read());
         let lacks_format = !is_extended && state.producers.has_seen_transactions();
         if is_damaged || lacks_format || state.offline.is_some() || state.start == state.end {
             return 0;
@@ -176,8 +176,7 @@ impl Log {
             return Ok(Vec::new());
         }
         let (mut points, segment) = (self.points.lock(), self.active_segment());
-        let (mut index, is_extended) =
-            (segment.aborted.lock(), self.config().extends_recovery_points);
+        let (mut index, is_extended) = (segment.aborted.lock(), self.config().extends_checkpoints);
         let (aborted, txn_file) = index.prefix(vfs)?.unzip();
         let state = self.state.read();
         let is_possible =

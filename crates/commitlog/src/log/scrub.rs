@@ -1,7 +1,7 @@
 //! Verifies segments against the disk, and records the damage that this or any read finds.
 
 use super::segment::base_of;
-use super::{Log, Slot};
+use super::{Bounds, Log, Slot};
 use crate::LogError;
 use crate::format::{BatchHeader, batch_headers};
 use crate::vfs::VfsFile as _;
@@ -31,32 +31,37 @@ pub struct Scrubbed {
     pub bytes: u64,
 }
 
+fn next_offset(batches: &[u8]) -> Option<Offset> {
+    batch_headers(batches).filter_map(Result::ok).last().map(|(header, _)| header.next_offset())
+}
+
 impl Log {
     /// Verifies about `max_bytes` from `from` on. Records damage, and skips the rest of its segment.
     /// Returns `None` at the end of the log.
     pub fn scrub(&self, from: Offset, max_bytes: usize) -> Option<Scrubbed> {
-        let (slot, from, end, is_first) = {
+        let Bounds { start, end, .. } = self.bounds();
+        let from = Some(from.max(start)).filter(|from| *from < end)?;
+        let locate = || {
             let state = self.state.read();
-            let from = Some(from.max(state.start)).filter(|from| *from < state.end)?;
             let at = state.slot_of(from);
-            let end = state.slots.get(at + 1).map_or(state.end, |next| next.segment.base);
-            let slot = state.slots[at].clone();
-            let is_first = from == slot.segment.base.max(state.start);
-            (slot, from, end, is_first)
+            (state.slots[at].clone(), state.slots.get(at + 1).map(|next| next.segment.base))
         };
-        let verify = |slot: &Slot| {
-            if is_first {
+        let verify = |slot: &Slot, sealed_at: Option<Offset>| {
+            if from == slot.segment.base.max(start) {
                 self.check_file(slot)?;
             }
-            self.read_from_disk(from, max_bytes)
+            let batches = self.read_from_disk(from, max_bytes)?;
+            if let Some(end) = sealed_at.filter(|end| next_offset(&batches) >= Some(*end)) {
+                self.check_complete(slot, end)?;
+            }
+            Ok(batches)
         };
+        let (slot, sealed_at) = locate();
         // A truncation or compaction may have interfered, so only a second failure counts.
-        let verified = verify(&slot).or_else(|_| {
+        let verified = verify(&slot, sealed_at).or_else(|_| {
             let _shape = self.shape.lock();
-            let state = self.state.read();
-            let current = state.slots[state.slot_of(from)].clone();
-            drop(state);
-            verify(&current)
+            let (slot, sealed_at) = locate();
+            verify(&slot, sealed_at)
         });
         let batches = verified.unwrap_or_else(|error| {
             if !matches!(error, LogError::OutOfRange { .. })
@@ -67,8 +72,7 @@ impl Log {
             }
             Bytes::new()
         });
-        let last = batch_headers(&batches).filter_map(Result::ok).last();
-        let next = last.map_or(end, |(header, _)| header.next_offset());
+        let next = next_offset(&batches).or(sealed_at).unwrap_or(end);
         self.evict_scrubbed(&slot, next, batches.len() as u64);
         Some(Scrubbed { next, bytes: batches.len() as u64 })
     }

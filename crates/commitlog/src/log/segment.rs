@@ -27,7 +27,7 @@ pub(super) struct Segment {
     pub(super) stable_before: OnceLock<Offset>,
     /// The offset that the segment was last found to reach.
     pub(super) verified_end: AtomicU64,
-    /// Whether the file differs from the one that the last compaction left.
+    /// Whether the file may be from before a compaction or a truncation.
     pub(super) is_outdated: AtomicBool,
     /// Where `Log::salvage` continues, and the generation of the log for which that is valid.
     pub(super) salvaged: Mutex<Option<(u64, Cursor)>>,
@@ -70,13 +70,14 @@ const SNAPSHOT: &str = "snapshot";
 /// Removes every file of a segment, the batches last. Files that are gone already are no
 /// error. The caller syncs the directory.
 pub(super) fn remove_files(vfs: &dyn Vfs, dir: &Path, base: Offset) -> Result<(), LogError> {
-    remove_with(vfs, dir, base, &INDEXES)?;
+    remove_indexes(vfs, dir, base)?;
     remove_with(vfs, dir, base, &[SNAPSHOT, "log"])
 }
 
 /// Removes the files that describe only the segment's current batches.
 pub(super) fn remove_indexes(vfs: &dyn Vfs, dir: &Path, base: Offset) -> Result<(), LogError> {
-    remove_with(vfs, dir, base, &INDEXES)
+    remove_with(vfs, dir, base, &INDEXES)?;
+    remove_with(vfs, dir, base, &[super::UNVERIFIED])
 }
 
 fn remove_with(
@@ -176,11 +177,9 @@ impl Segment {
 
     pub(super) fn check_current(&self) -> Result<(), LogError> {
         match self.is_outdated.load(Relaxed) {
-            true => Err(LogError::corrupt(
-                &self.path,
-                0,
-                "its size has changed since the last compaction",
-            )),
+            true => {
+                Err(LogError::corrupt(&self.path, 0, "it may be an older version of the segment"))
+            }
             false => Ok(()),
         }
     }
@@ -458,19 +457,19 @@ impl Segment {
     }
 
     /// Removes the index entries of batches at or after `position`. The batches before it end
-    /// below `end`.
+    /// below `end`. Returns the last of them.
     pub(super) fn truncate_index(
         &self,
         vfs: &dyn Vfs,
         position: u64,
         end: Offset,
         interval: u32,
-    ) -> Result<(), LogError> {
+    ) -> Result<Option<BatchHeader>, LogError> {
         let relative = if position == 0 { 0 } else { end.saturating_sub(self.base) };
         let truncated = self.index.lock().truncate(vfs, position, relative);
         // Even after a transient error, the old entries must not stay in use.
         self.resume_index(vfs, truncated.map_err(|error| error.kind().into()), position, interval)
-            .map(drop)
+            .map(|noted| noted.last)
     }
 
     /// Reads all batches, and checks their offsets.

@@ -23,9 +23,11 @@
 //! snapshot below the first segment is not used, because it lacks what was deleted since. If
 //! the state cannot be derived completely, a replica repairs it (`producer_repair`).
 
-use super::Slot;
+use super::epochs::Epochs;
+use super::opening::read_epochs;
 use super::segment::bases;
 use super::walk::{SCAN_CHUNK_BYTES, WalkedBatch};
+use super::{Log, Slot};
 use crate::LogError;
 use crate::checkpoint::{self, CheckpointError};
 use crate::error::is_transient;
@@ -33,12 +35,78 @@ use crate::format::{BatchHeader, FormatError, check_batch, decode_marker};
 use crate::producers::{AbortedTxn, Marker, Producers, Step};
 use crate::vfs::Vfs;
 use bytes::Bytes;
-use ottla_proto::Offset;
+use ottla_proto::{LeaderEpoch, Offset};
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 pub(super) const EXTENSION: &str = "snapshot";
+
+/// Precedes the leader epoch of the last batch, and a snapshot of version 1. The epoch reveals a
+/// snapshot from before a truncation.
+const VERSION_WITH_EPOCH: u8 = 2;
+
+/// The contents of a snapshot file.
+pub(crate) struct Snapshot {
+    producers: Producers,
+    last_epoch: Option<LeaderEpoch>,
+}
+
+impl Log {
+    /// The bytes of the snapshot at `at`, in the newest version that this log may write.
+    pub(super) fn encode_snapshot(
+        &self,
+        producers: &Producers,
+        epochs: &Epochs,
+        at: Offset,
+    ) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        if let Some(epoch) = at.checked_sub(1).and_then(|last| epochs.epoch_of(last))
+            && self.is_replica
+            && self.config().extends_checkpoints
+        {
+            bytes.push(VERSION_WITH_EPOCH);
+            bytes.extend(epoch.0.to_be_bytes());
+        }
+        bytes.extend(producers.encode(at));
+        bytes
+    }
+
+    /// The state in the snapshot at `at`, unless it is unreadable or may be outdated.
+    pub(super) fn read_snapshot(&self, at: Offset) -> Option<Producers> {
+        let snapshot = read(self.vfs(), &self.dir, at).ok()?;
+        (!snapshot.contradicts(self.epoch_of(at.saturating_sub(1)))).then_some(snapshot.producers)
+    }
+}
+
+impl Snapshot {
+    fn contradicts(&self, epoch: Option<LeaderEpoch>) -> bool {
+        self.last_epoch.zip(epoch).is_some_and(|(own, other)| own != other)
+    }
+
+    /// Whether the last batch has another epoch. It is read only if the checkpoint of epochs, which
+    /// may itself be outdated, does not confirm the snapshot.
+    fn is_outdated(
+        &self,
+        vfs: &dyn Vfs,
+        dir: &Path,
+        slots: &[Slot],
+        at: Offset,
+        interval: u32,
+    ) -> Result<bool, LogError> {
+        let slot = slots.iter().rfind(|slot| slot.segment.base < at);
+        let Some(Slot { segment, size }) = slot.filter(|_| self.last_epoch.is_some()) else {
+            return Ok(false);
+        };
+        if read_epochs(vfs, dir)?.and_then(|it| it.epoch_of(at - 1)) == self.last_epoch {
+            return Ok(false);
+        }
+        match segment.locate(vfs, at - 1, *size, interval) {
+            Err(LogError::Corrupt { .. }) => Ok(false),
+            found => Ok(self.contradicts(found?.map(|(header, _)| header.leader_epoch))),
+        }
+    }
+}
 
 /// The state at some offset, and its source.
 #[derive(Default)]
@@ -56,7 +124,7 @@ pub(super) fn snapshot_path(dir: &Path, at: Offset) -> PathBuf {
     dir.join(format!("{at:020}.{EXTENSION}"))
 }
 
-/// Writes `bytes` of [`Producers::encode`] as the snapshot at `at`. After a crash it may be
+/// Writes `bytes` as the snapshot at `at`. After a crash it may be
 /// missing or damaged, which costs a scan.
 pub(super) fn write(vfs: &dyn Vfs, dir: &Path, at: Offset, bytes: &[u8]) -> io::Result<()> {
     checkpoint::write_in_place(vfs, &snapshot_path(dir, at), bytes).map(|_| ())
@@ -79,19 +147,23 @@ pub(super) fn remove(vfs: &dyn Vfs, dir: &Path, at: Offset) -> Result<bool, LogE
 }
 
 /// The snapshot at `at`, or why it cannot be used.
-pub(crate) fn read(vfs: &dyn Vfs, dir: &Path, at: Offset) -> Result<Producers, String> {
+pub(crate) fn read(vfs: &dyn Vfs, dir: &Path, at: Offset) -> Result<Snapshot, String> {
     decode(checkpoint::read(vfs, &snapshot_path(dir, at)), at)
 }
 
 fn decode(
     stored: Result<Option<Vec<u8>>, CheckpointError>,
     at: Offset,
-) -> Result<Producers, String> {
-    match stored {
-        Ok(Some(bytes)) => Producers::decode(&bytes, at).map_err(|error| error.to_string()),
-        Ok(None) => Err("it is gone".to_owned()),
-        Err(error) => Err(error.reason()),
-    }
+) -> Result<Snapshot, String> {
+    let bytes = stored.map_err(|error| error.reason())?.ok_or("it is gone")?;
+    let (last_epoch, state) = match bytes.split_first_chunk() {
+        Some((&[VERSION_WITH_EPOCH, a, b, c, d], state)) => {
+            (Some(LeaderEpoch(u32::from_be_bytes([a, b, c, d]))), state)
+        }
+        _ => (None, &bytes[..]),
+    };
+    let producers = Producers::decode(state, at).map_err(|error| error.to_string())?;
+    Ok(Snapshot { producers, last_epoch })
 }
 
 /// The state at `at`, from the newest readable snapshot and the batches after it. `slots` must
@@ -121,8 +193,13 @@ pub(super) fn state_at(
             stored => stored,
         };
         match decode(stored, offset) {
-            Ok(producers) => {
-                restored.producers = producers;
+            Ok(snapshot) if snapshot.is_outdated(vfs, dir, slots, offset, interval)? => {
+                tracing::warn!(path = %path.display(), "the snapshot has another leader epoch than the log");
+                // The segment may be the outdated file, so a repair must derive the state.
+                (restored.rebuilt, restored.is_partial) = (true, true);
+            }
+            Ok(snapshot) => {
+                restored.producers = snapshot.producers;
                 restored.snapshot = Some(offset);
                 from = offset;
                 break;
@@ -137,7 +214,7 @@ pub(super) fn state_at(
     // Every segment but the first begins with a snapshot.
     let newest = slots.partition_point(|slot| slot.segment.base <= at).saturating_sub(1);
     restored.rebuilt |= newest > first;
-    restored.is_partial = restored.snapshot.is_none() && oldest > 0;
+    restored.is_partial |= restored.snapshot.is_none() && oldest > 0;
     for (index, slot) in
         slots.iter().enumerate().skip(first).take_while(|(_, slot)| slot.segment.base < at)
     {

@@ -295,17 +295,22 @@ impl Job<'_> {
             let ReadReplicaResponse { log_start, next_offset, .. } = response;
             evidence.responses.push(Response { is_in_sync, log_start, next_offset });
             evidence.is_in_bucket |= source == Source::Bucket && !response.batches.is_empty();
-            let is_mismatch =
-                self.blocks_truncation && self.has_other_epoch(&response.batches, wanted.start);
+            let is_mismatch = self.has_other_epoch(&response.batches, wanted.start);
             if self.append(repair, &wanted, response, is_in_sync).await? {
                 return Ok(());
             }
             if let Some(state) = &state
                 && is_mismatch
+                && self.blocks_truncation
                 && state.leader.map(Source::Replica) == Some(source)
             {
                 let (leader_epoch, offset) = (state.leader_epoch, wanted.start);
                 self.partition.send(Message::Event(Event::EpochMismatch { leader_epoch, offset }));
+            }
+            evidence.is_contradicted |= is_mismatch && source != Source::Bucket;
+            // A later source may be out of sync, and still have the same truncated records.
+            if evidence.is_outdated && evidence.is_contradicted && !is_in_sync {
+                break;
             }
         }
         evidence.has_silent_witness = !silent.is_empty();

@@ -185,6 +185,10 @@ impl Log {
         pace: &mut Pace<'_>,
         done: &mut Compacted,
     ) -> Result<CompactionEnd, Stop> {
+        // Records of an outdated segment would supersede valid ones.
+        for (index, slot) in range.slots.iter().enumerate() {
+            self.check_complete(slot, range.ends_at(index))?;
+        }
         let transactions = Transactions::new(self.aborted_transactions(range.start, range.end)?);
         let mut clean_to = map::fill(range, cleaner, &transactions, pace)?;
         let mut superseded = None;

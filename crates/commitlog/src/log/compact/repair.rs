@@ -164,7 +164,7 @@ impl Repair {
         })
     }
 
-    /// Whether the segment's batches are valid, but may be from before a compaction.
+    /// Whether the segment's batches are valid, but may be from before a compaction or a truncation.
     #[must_use]
     pub fn is_outdated(&self) -> bool {
         self.old.segment.is_outdated.load(Relaxed)
@@ -269,6 +269,9 @@ impl Repair {
         let _cleaning = log.cleaning.lock();
         if self.remaining().is_some() || !self.prepare_swap()? {
             return Ok(false);
+        }
+        if self.is_outdated() && self.overruling.as_ref().is_some_and(|it| *it.start() == base) {
+            log.mark_unverified_before(base)?;
         }
         let cleaned = cleaned_path(&log.dir, base);
         vfs.rename(&self.path, &cleaned)

@@ -65,10 +65,8 @@ impl Log {
         let sizes: BTreeMap<_, _> =
             std::iter::from_fn(|| numbers.next().zip(numbers.next())).collect();
         for slot in &slots[..slots.len() - 1] {
-            let differs = sizes.get(&slot.segment.base).is_some_and(|size| *size != slot.size);
-            slot.segment.is_outdated.store(differs, Relaxed);
-            if let Err(error) = slot.segment.check_current() {
-                self.note_corruption(&error);
+            if sizes.get(&slot.segment.base).is_some_and(|size| *size != slot.size) {
+                self.distrust(&slot.segment);
                 self.mark_suspect("a compacted segment has changed")?;
             }
         }

@@ -9,6 +9,7 @@ mod figures;
 mod hot;
 mod mirrored;
 mod negative_times;
+mod outdated;
 mod producers;
 mod recovery;
 mod repair;

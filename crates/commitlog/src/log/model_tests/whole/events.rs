@@ -113,7 +113,7 @@ prop_compose! {
             segment_bytes,
             index_interval_bytes,
             max_index_entries,
-            extends_recovery_points: point_format > 100,
+            extends_checkpoints: point_format > 100,
             timestamp_type: if append_time {
                 TimestampType::LogAppendTime
             } else {

@@ -3,7 +3,7 @@
 mod crashes;
 mod headers;
 mod indexes;
-mod producers;
+pub(super) mod producers;
 mod property;
 mod races;
 mod rules;

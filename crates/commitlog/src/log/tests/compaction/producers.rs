@@ -5,7 +5,7 @@ use crate::format::{EndTxnMarker, ProducerSequence, TxnOutcome, encode_marker};
 use crate::vfs::Vfs;
 use crate::{AbortedTxn, Placement};
 
-pub(super) fn of(producer: i64, sequence: i32, transactional: bool) -> BatchOptions {
+pub(in crate::log::tests) fn of(producer: i64, sequence: i32, transactional: bool) -> BatchOptions {
     let producer = Some(ProducerSequence { id: producer, epoch: 0, base_sequence: sequence });
     BatchOptions { producer, transactional, ..BatchOptions::default() }
 }

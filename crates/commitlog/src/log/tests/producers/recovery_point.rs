@@ -90,11 +90,8 @@ fn it_covers_open_and_aborted_transactions() -> Result<(), Box<dyn std::error::E
 #[test]
 fn version_1_is_not_written_for_transactions() {
     let vfs = SimVfs::new();
-    let (log, _) = open(
-        &vfs,
-        LogConfig { extends_recovery_points: false, ..one_segment() },
-        OpenMode::Recover,
-    );
+    let (log, _) =
+        open(&vfs, LogConfig { extends_checkpoints: false, ..one_segment() }, OpenMode::Recover);
     let stored = || {
         assert!(crate::write_recovery_points(&[&log]));
         crate::checkpoint::read(&vfs, &dir().join(RECOVERY_POINT_FILE))
