@@ -77,7 +77,7 @@ impl FileKind {
             "txnindex" => Self::TxnIndex(base),
             "txncrc" => Self::TxnChecksum,
             "snapshot" => Self::Snapshot(base),
-            crate::log::UNVERIFIED => Self::Suspect,
+            crate::log::segment::UNVERIFIED => Self::Suspect,
             _ => Self::Unknown,
         }
     }

@@ -4,7 +4,12 @@
 //! line. Epochs and offsets strictly increase, so every entry but the last has records. Rules:
 //! KIP-101, KIP-279, KAFKA-10706, KAFKA-16541.
 
+use super::EPOCHS_FILE;
+use crate::LogError;
+use crate::checkpoint::{self, CheckpointError};
+use crate::vfs::Vfs;
 use ottla_proto::{LeaderEpoch, Offset};
+use std::path::Path;
 
 /// Followers diverge in the last epochs. The scrubber checks the older ones.
 const CHECKED_BOUNDARIES: usize = 2;
@@ -150,6 +155,15 @@ impl Epochs {
         }
         let epochs = Self(entries);
         (epochs.0.len() == count && epochs.encode().as_bytes() == bytes).then_some(epochs)
+    }
+}
+
+/// The recorded epochs; `None` if there are none that can be read.
+pub(super) fn read_epochs(vfs: &dyn Vfs, dir: &Path) -> Result<Option<Epochs>, LogError> {
+    match checkpoint::read_plain(vfs, &dir.join(EPOCHS_FILE)) {
+        Ok(bytes) => Ok(bytes.and_then(|bytes| Epochs::decode(&bytes))),
+        Err(CheckpointError::Garbage { .. }) => Ok(None),
+        Err(CheckpointError::Io { path, source }) => Err(LogError::io("read", &path, source)),
     }
 }
 

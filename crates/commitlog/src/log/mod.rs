@@ -81,7 +81,6 @@ pub(crate) use evidence::{PRODUCERS_LOST_FILE, SUSPECT_FILE, TAIL_LOST_FILE};
 pub use held::Held;
 pub use holes::Salvaged;
 pub use opening::{Expected, Recovery};
-pub(crate) use outdated::UNVERIFIED;
 pub use producer_state::Placement;
 pub use recovery_point::write_recovery_points;
 pub(crate) use recovery_point::{RECOVERY_POINT_FILE, RecoveryPoint};

@@ -10,7 +10,7 @@ use crate::checkpoint::{CheckpointError, write_plain_atomically};
 use crate::config::LogConfig;
 use crate::format::BatchHeader;
 use crate::log::START_FILE;
-use crate::log::epochs::Epochs;
+use crate::log::epochs::{Epochs, read_epochs};
 use crate::log::segment;
 
 use crate::log::recovery_point::{self, RecoveryPoint};
@@ -373,15 +373,6 @@ fn keep_lost_start(
         bases.insert(0, start);
     }
     Ok(())
-}
-
-/// The recorded epochs; `None` if there are none that can be read.
-pub(super) fn read_epochs(vfs: &dyn Vfs, dir: &Path) -> Result<Option<Epochs>, LogError> {
-    match checkpoint::read_plain(vfs, &dir.join(EPOCHS_FILE)) {
-        Ok(bytes) => Ok(bytes.and_then(|bytes| Epochs::decode(&bytes))),
-        Err(CheckpointError::Garbage { .. }) => Ok(None),
-        Err(CheckpointError::Io { path, source }) => Err(LogError::io("read", &path, source)),
-    }
 }
 
 /// The recorded log start offset; `None` if there is none that can be read.

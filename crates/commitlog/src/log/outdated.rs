@@ -6,7 +6,7 @@
 //! nothing: a segment whose last epoch does not continue in the next one is then *unverified*, and a
 //! repair replaces it with another copy.
 
-use super::segment::{Segment, base_of};
+use super::segment::{Segment, UNVERIFIED, base_of};
 use super::walk::LOOKUP_CHUNK_BYTES;
 use super::{Log, Slot, evidence};
 use crate::LogError;
@@ -14,9 +14,6 @@ use crate::vfs::Vfs;
 use ottla_proto::Offset;
 use std::path::Path;
 use std::sync::atomic::Ordering::Relaxed;
-
-/// The extension of the empty file that marks an unverified segment until it is replaced.
-pub(crate) const UNVERIFIED: &str = "unverified";
 
 pub(super) fn write_marker(vfs: &dyn Vfs, dir: &Path, base: Offset) -> Result<(), LogError> {
     evidence::create(vfs, dir, &format!("{base:020}.{UNVERIFIED}"))

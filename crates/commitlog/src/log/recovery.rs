@@ -10,14 +10,14 @@
 //! explains. Nothing after it is cut, because it can still be read and may be the only copy.
 //! The damage is reported here, and to readers of what is missing.
 
-use super::epochs::Epochs;
+use super::epochs::{Epochs, read_epochs};
 use super::index::Index;
 use super::segment::{Cursor, log_path};
 use super::walk::{SCAN_CHUNK_BYTES, WalkedBatch};
 use super::{Slot, evidence, salvage, torn};
 use crate::LogError;
 use crate::format::{BatchHeader, check_batch};
-use crate::log::opening::{Expected, Opening, Recovery, Tail, read_epochs};
+use crate::log::opening::{Expected, Opening, Recovery, Tail};
 use crate::vfs::VfsFile as _;
 use ottla_proto::{LeaderEpoch, Offset};
 

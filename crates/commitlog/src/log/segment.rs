@@ -67,6 +67,9 @@ const INDEXES: [&str; 4] = ["index", "timeindex", "txnindex", "txncrc"];
 /// Extension of the file with the producers' state at the segment's start.
 const SNAPSHOT: &str = "snapshot";
 
+/// Extension of the empty file that marks a possibly outdated segment until it is replaced.
+pub(crate) const UNVERIFIED: &str = "unverified";
+
 /// Removes every file of a segment, the batches last. Files that are gone already are no
 /// error. The caller syncs the directory.
 pub(super) fn remove_files(vfs: &dyn Vfs, dir: &Path, base: Offset) -> Result<(), LogError> {
@@ -77,7 +80,7 @@ pub(super) fn remove_files(vfs: &dyn Vfs, dir: &Path, base: Offset) -> Result<()
 /// Removes the files that describe only the segment's current batches.
 pub(super) fn remove_indexes(vfs: &dyn Vfs, dir: &Path, base: Offset) -> Result<(), LogError> {
     remove_with(vfs, dir, base, &INDEXES)?;
-    remove_with(vfs, dir, base, &[super::UNVERIFIED])
+    remove_with(vfs, dir, base, &[UNVERIFIED])
 }
 
 fn remove_with(

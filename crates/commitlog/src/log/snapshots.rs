@@ -23,8 +23,7 @@
 //! snapshot below the first segment is not used, because it lacks what was deleted since. If
 //! the state cannot be derived completely, a replica repairs it (`producer_repair`).
 
-use super::epochs::Epochs;
-use super::opening::read_epochs;
+use super::epochs::{Epochs, read_epochs};
 use super::segment::bases;
 use super::walk::{SCAN_CHUNK_BYTES, WalkedBatch};
 use super::{Log, Slot};
