@@ -250,7 +250,9 @@ impl<'a> Opening<'a> {
     /// their repair corrects. Also returns the base offsets of the [unverified](outdated) segments.
     fn walk_epochs(&self) -> Result<(Epochs, Vec<Offset>), LogError> {
         let (mut epochs, mut unverified, mut last) = (Epochs::default(), Vec::new(), None);
-        for Slot { segment, size } in &self.slots {
+        for (index, Slot { segment, size }) in self.slots.iter().enumerate() {
+            // The journal's replay may have appended current batches to an outdated file.
+            let may_be_mixed = self.recovery.segments_scanned > 0 && index + 1 == self.slots.len();
             let mut from = Some(Cursor { position: 0, offset: segment.base });
             while let Some(mut next) = from.take() {
                 let mut walker = segment.walk(next.position, *size, HEADERS_CHUNK_BYTES);
@@ -268,8 +270,9 @@ impl<'a> Opening<'a> {
                             self.note_epoch(&mut epochs, &header);
                             if let Some((base, epoch)) =
                                 last.replace((segment.base, header.leader_epoch))
-                                && base != segment.base
                                 && epoch != header.leader_epoch
+                                && (base != segment.base || may_be_mixed)
+                                && unverified.last() != Some(&base)
                             {
                                 unverified.push(base);
                             }

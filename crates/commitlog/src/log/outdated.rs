@@ -1,15 +1,17 @@
-//! Detects a sealed segment that was replaced by a version from before a truncation.
+//! Detects a segment that was replaced by a version from before a truncation.
 //!
 //! Such a file has valid checksums, and only its leader epochs differ from the records that replaced
 //! it. As in Raft, a batch with the right epoch confirms all earlier batches of its file. So the last
 //! batch is compared with the checkpoint of epochs. If that was rebuilt from the batches, it confirms
 //! nothing: a segment whose last epoch does not continue in the next one is then *unverified*, and a
-//! repair replaces it with another copy.
+//! repair replaces it with another copy. After a crash, so is the last segment if the epoch changes
+//! within it.
 
 use super::segment::{Segment, UNVERIFIED, base_of};
 use super::walk::LOOKUP_CHUNK_BYTES;
 use super::{Log, Slot, evidence};
 use crate::LogError;
+use crate::format::BatchHeader;
 use crate::vfs::Vfs;
 use ottla_proto::Offset;
 use std::path::Path;
@@ -57,20 +59,30 @@ impl Log {
         }
         let missing =
             || LogError::corrupt(&segment.path, slot.size, "its last records are missing");
-        let bounds = self.bounds();
-        let last =
-            segment.locate_exactly(self.vfs(), end - 1, bounds.start, slot.size, interval)?;
+        let start = self.bounds().start;
+        let last = segment.locate_exactly(self.vfs(), end - 1, start, slot.size, interval)?;
         let (_, last) = last.ok_or_else(missing)?;
         // An older version can continue beyond the start of the next segment.
         let mut walker = segment.walk(last, slot.size, LOOKUP_CHUNK_BYTES);
         while let Some((header, position)) = walker.next_header()? {
-            if header.next_offset() > bounds.end || !self.confirms_epoch(&header) {
-                let (offset, epoch) = (header.base_offset, header.leader_epoch);
-                let reason = format!("the log has no offset {offset} in leader epoch {epoch}");
-                return Err(LogError::corrupt(&segment.path, position, reason));
-            }
+            self.check_epoch(segment, &header, position)?;
         }
         segment.verified_end.store(end, Relaxed);
         Ok(())
+    }
+
+    /// Fails unless the batch at `position` belongs to this log's history.
+    pub(super) fn check_epoch(
+        &self,
+        segment: &Segment,
+        header: &BatchHeader,
+        position: u64,
+    ) -> Result<(), LogError> {
+        if header.next_offset() <= self.bounds().end && self.confirms_epoch(header) {
+            return Ok(());
+        }
+        let (offset, epoch) = (header.base_offset, header.leader_epoch);
+        let reason = format!("the log has no offset {offset} in leader epoch {epoch}");
+        Err(LogError::corrupt(&segment.path, position, reason))
     }
 }

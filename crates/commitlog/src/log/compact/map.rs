@@ -4,9 +4,9 @@ use super::decide::Transactions;
 use super::keymap::Cleaner;
 use super::range::Range;
 use super::{Pace, Stop};
-use crate::LogError;
 use crate::format::{check_batch, decode_records};
 use crate::log::walk::WalkedBatch;
+use crate::{Log, LogError};
 use bytes::Bytes;
 use ottla_proto::Offset;
 
@@ -15,6 +15,7 @@ use ottla_proto::Offset;
 ///
 /// Records of aborted transactions do not count, nor do the contents of markers (KAFKA-14055).
 pub(super) fn fill(
+    log: &Log,
     range: &Range,
     cleaner: &mut Cleaner,
     transactions: &Transactions,
@@ -29,6 +30,7 @@ pub(super) fn fill(
         while let Some(WalkedBatch { header, position, bytes }) = walker.next_batch()? {
             let corrupt = |error| LogError::corrupt(&slot.segment.path, position, error);
             pace.did(bytes.len())?;
+            log.check_epoch(&slot.segment, &header, position)?;
             let known = header.last_offset() < range.clean_to || header.is_placeholder();
             if known || header.is_control() || transactions.aborts(&header) {
                 check_batch(bytes).map_err(corrupt)?;

@@ -190,14 +190,14 @@ impl Log {
             self.check_complete(slot, range.ends_at(index))?;
         }
         let transactions = Transactions::new(self.aborted_transactions(range.start, range.end)?);
-        let mut clean_to = map::fill(range, cleaner, &transactions, pace)?;
+        let mut clean_to = map::fill(self, range, cleaner, &transactions, pace)?;
         let mut superseded = None;
         if clean_to < range.end {
             let found = spill::superseded(self, range, cleaner, &transactions, pace);
             superseded = found.map_err(|stop| self.stopped(stop))?;
             clean_to = match superseded {
                 Some(_) => range.end,
-                None => map::fill(range, cleaner, &transactions, pace)?,
+                None => map::fill(self, range, cleaner, &transactions, pace)?,
             };
         }
         let keys = match superseded {

@@ -53,7 +53,7 @@ pub(super) fn superseded(
         for number in 0..count {
             parts.push(Part::create(log, number)?);
         }
-        fill(range, cleaner, transactions, &mut parts, pace)?;
+        fill(log, range, cleaner, transactions, &mut parts, pace)?;
         let mut superseded = Superseded::of(range);
         for part in &parts {
             if !part.judge(range, cleaner, &mut superseded, pace)? {
@@ -74,6 +74,7 @@ pub(super) fn superseded(
 
 /// Partitions the keys of all records. Records of aborted transactions do not count.
 fn fill(
+    log: &Log,
     range: &Range,
     cleaner: &Cleaner,
     transactions: &Transactions,
@@ -83,6 +84,7 @@ fn fill(
     for slot in &range.slots {
         let mut walker = slot.segment.scan(slot.size, range.start);
         while let Some(WalkedBatch { header, position, bytes }) = walker.next_batch()? {
+            log.check_epoch(&slot.segment, &header, position)?;
             let corrupt = |error| LogError::corrupt(&slot.segment.path, position, error);
             pace.did(bytes.len())?;
             let is_gone = header.last_offset() < range.start || header.is_placeholder();

@@ -183,3 +183,33 @@ fn producer_state_from_before_a_truncation_is_not_restored() {
         assert_eq!(open, [(9, Some(0))], "{}", older[file].0.display());
     }
 }
+
+#[test]
+fn an_older_version_that_the_journal_has_extended_is_never_read() {
+    let written = || {
+        let vfs = SimVfs::new();
+        let log = replica_with(&vfs, LogConfig::default(), OpenMode::Recover);
+        fill(&log, 2, 2);
+        log.sync().expect("syncs");
+        let older = read_plain(&vfs, &log_path(dir(), 0)).expect("reads").expect("exists");
+        log.truncate_to(0).expect("truncates");
+        fill(&log, 6, 4);
+        log.sync().expect("syncs");
+        (vfs, older)
+    };
+    let source = replica(&written().0, OpenMode::Recover);
+    for (lost_batches, has_checkpoint) in [(0, true), (0, false), (1, true), (1, false)] {
+        let (vfs, mut older) = written();
+        older.resize(older.len() / 2 * (2 + lost_batches), 0);
+        let file = vfs.open(&log_path(dir(), 0)).expect("exists");
+        file.write_all_at(0, &[&older]).and_then(|()| file.sync_data()).expect("writes");
+        if !has_checkpoint {
+            vfs.remove_file(&dir().join(crate::log::EPOCHS_FILE)).expect("exists");
+        }
+        // Without evidence of a loss, zeros count as a torn write.
+        vfs.create(&dir().join(crate::log::TAIL_LOST_FILE)).expect("creates");
+        let case = format!("{lost_batches}, {has_checkpoint}");
+        assert!(replica(&vfs, OpenMode::Recover).read(0, u64::MAX, 1).is_err(), "{case}");
+        assert_repaired(&vfs, &source, &case);
+    }
+}

@@ -251,12 +251,18 @@ fn any_flipped_bit_in_the_recovered_tail_is_noticed_and_costs_only_its_batch() {
         let vfs = killed();
         vfs.corrupt(&path, bit / 8, 1 << (bit % 8)).expect("exists");
         let (log, damaged) = (replica(&vfs, OpenMode::Recover), bit / 8 / batches[0].len() as u64);
+        // Such a change of epoch looks like the end of batches from before a truncation. The others
+        // are usable again once no better copy is found.
+        let changes_epoch = bit == 8 * 15 + 1
+            || (damaged == 2 && (12..16).contains(&(bit / 8 % batches[0].len() as u64)));
+        if changes_epoch && !log.damage().is_empty() {
+            log.start_repair(0).expect("starts").accept_outdated();
+        }
         for offset in (0..3).filter(|offset| *offset != damaged) {
             let intact = crate::Salvaged::Batches(batches[offset as usize].clone());
             assert_eq!(log.salvage(offset, 1).ok(), Some(intact), "bit {bit}");
         }
-        // If the first epoch is too low, the checkpoint might be wrong instead.
-        if damaged == 2 || bit == 8 * 15 + 1 {
+        if damaged == 2 || changes_epoch {
             assert!(log.is_suspect(), "bit {bit}");
         } else {
             assert_eq!(
