@@ -253,16 +253,19 @@ impl Producer {
             )));
         };
         let turn = Arc::clone(&transactions.turn).lock_owned().await;
-        match transactions.begin().await {
-            Ok(()) => Ok(Transaction { producer: self.clone(), turn: Some(turn), outcome: None }),
-            Err(error) if error.reason() == Some(R::ProducerFenced) => {
-                Err(TransactionError::Fenced(error))
-            }
-            Err(error) if error.is_retriable() || error.is_indefinite() => {
-                Err(TransactionError::Aborted(error))
-            }
-            Err(error) => Err(TransactionError::Refused(error)),
-        }
+        transactions.begin().await.map_err(begin_error)?;
+        Ok(Transaction { producer: self.clone(), turn: Some(turn), outcome: None })
+    }
+}
+
+fn begin_error(error: ClientError) -> TransactionError {
+    let has_timed_out = matches!(error, ClientError::DeadlineExceeded { .. });
+    if error.reason() == Some(R::ProducerFenced) {
+        TransactionError::Fenced(error)
+    } else if has_timed_out || error.is_retriable() || error.is_indefinite() {
+        TransactionError::Aborted(error)
+    } else {
+        TransactionError::Refused(error)
     }
 }
 
@@ -428,5 +431,13 @@ mod tests {
             let ended = after_doubt(Err(told(reason)));
             assert!(matches!(ended, Err(TransactionError::Aborted(_))), "{ended:?}");
         }
+    }
+
+    #[test]
+    fn a_begin_that_timed_out_can_be_retried() {
+        for indefinite in [false, true] {
+            assert!(matches!(begin_error(late(indefinite)), TransactionError::Aborted(_)));
+        }
+        assert!(matches!(begin_error(ClientError::Closed), TransactionError::Refused(_)));
     }
 }
