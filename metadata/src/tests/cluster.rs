@@ -2,7 +2,8 @@
 //! on loopback ports and real files.
 
 use crate::image::Image;
-use crate::quorum::types::LogId;
+use crate::quorum::incompatible::Fact;
+use crate::quorum::types::{LogId, Outcome, Proposal};
 use crate::records::FeatureLevels;
 use crate::{
     LogLimits, Metadata, MetadataDir, MetadataError, MetadataOptions, QuorumStatus, SledDatabases,
@@ -12,13 +13,13 @@ use openraft::async_runtime::watch::WatchReceiver;
 use ottla_commitlog::Shared;
 use ottla_commitlog::vfs::RealVfs;
 use ottla_proto::v1::{CreateTopicRequest, CreateTopicResponse};
-use ottla_proto::{ApiError, BrokerEpoch, DirectoryId, IncarnationId, NodeId};
+use ottla_proto::{ApiError, BrokerEpoch, DirectoryId, IncarnationId, MetadataOffset, NodeId};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -42,6 +43,8 @@ pub(crate) struct Cluster {
     pub(crate) voters: BTreeMap<NodeId, (String, u16)>,
     /// Address of each node, including those that are not initial voters.
     pub(crate) places: BTreeMap<NodeId, (String, u16)>,
+    /// Bound but not listening, so that Linux gives a stopped node's port to no other socket.
+    _reserved: Vec<TcpSocket>,
     pub(crate) limits: LogLimits,
     pub(crate) session_timeout: Duration,
     /// Shortest election timeout; the longest is twice that.
@@ -80,18 +83,22 @@ impl Cluster {
     /// Addresses for five nodes, none of which runs. The first three are the initial voters.
     pub(crate) async fn new() -> Self {
         let mut places = BTreeMap::new();
-        let mut listeners = Vec::new();
+        let mut reserved = Vec::new();
         for id in 1..=5 {
-            let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
-            let port = listener.local_addr().expect("is bound").port();
+            let socket = TcpSocket::new_v4().expect("a socket");
+            socket.set_reuseaddr(true).expect("an option");
+            socket.bind(([127, 0, 0, 1], 0).into()).expect("a free port");
+            let port = socket.local_addr().expect("is bound").port();
             places.insert(NodeId(id), ("127.0.0.1".to_owned(), port));
-            listeners.push(listener);
+            reserved.push(socket);
         }
         let root = tempfile::tempdir().expect("a temporary directory");
         Self {
             root,
             voters: places.range(..=NodeId(3)).map(|(id, at)| (*id, at.clone())).collect(),
             places,
+            // Elsewhere, the node could not bind it either.
+            _reserved: if cfg!(target_os = "linux") { reserved } else { Vec::new() },
             limits: LogLimits::default(),
             session_timeout: Timings::default().broker_session_timeout,
             election: Timings::default().election_min,
@@ -311,6 +318,24 @@ impl Node {
     pub(crate) async fn unfenced_here(&self, nodes: &[u64]) -> Arc<Image> {
         let why = format!("node {} to see {nodes:?} unfenced", self.id);
         self.image_where(&why, |image| nodes.iter().all(|id| image.is_active(NodeId(*id)))).await
+    }
+
+    /// Writes a record past the controller, which may be writing too. Returns the offset that
+    /// precedes the record, and whether the leader applied it.
+    pub(crate) async fn write(
+        &self,
+        record: impl Fn(MetadataOffset) -> Fact,
+    ) -> (MetadataOffset, bool) {
+        let raft = self.metadata.context.raft.get().expect("has joined");
+        let mut decided_on = self.metadata.image().offset;
+        loop {
+            let records = vec![record(decided_on)];
+            let written = raft.client_write(Proposal { decided_on, history_id: None, records });
+            match written.await.map(|response| response.data) {
+                Ok(Outcome::Conflict(offset)) => decided_on = offset,
+                outcome => return (decided_on, outcome.is_ok()),
+            }
+        }
     }
 
     /// Waits until the Raft log of this node begins after entry `index`.

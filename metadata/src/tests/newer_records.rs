@@ -134,17 +134,10 @@ fn of_a_newer_release(snapshot: &SnapshotBytes, record: &MetadataRecord) -> Snap
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn in_what_is_replicated_it_stops_whoever_has_to_apply_it() {
     let mut cluster = Cluster::formed().await;
-    let before = cluster.node(NodeId(1)).create("before").await.expect("creates");
+    cluster.node(NodeId(1)).create("before").await.expect("creates");
     let leader = cluster.node(cluster.leader().await);
-    let raft = leader.metadata.context.raft.get().expect("has joined");
-    let decided_on = leader.metadata.image().offset;
-    assert_eq!(decided_on.0, before.header.expect("always").metadata_offset);
-    let proposal = Proposal {
-        history_id: None,
-        decided_on,
-        records: vec![newer(&broker(9, decided_on.0 + 1))],
-    };
-    let _ = raft.client_write(proposal).await.expect_err("nobody can apply it");
+    let (decided_on, is_applied) = leader.write(|offset| newer(&broker(9, offset.0 + 1))).await;
+    assert!(!is_applied, "nobody can apply it");
     let stop =
         cluster.nodes.values().map(|node| async { (node.id, node.metadata.evicted().await) });
     let stopped = stop.collect::<FuturesUnordered<_>>().take(2).collect::<Vec<_>>();

@@ -3,7 +3,7 @@
 
 use crate::MetadataError;
 use crate::image::Image;
-use crate::quorum::types::Proposal;
+use crate::quorum::incompatible::Fact;
 use crate::records::{
     Addresses, ConfigChanged, ConfigResource, FeatureLevel, FeatureLevels, NodeOptions, TopicConfig,
 };
@@ -130,10 +130,8 @@ async fn an_option_that_a_release_does_not_know_is_kept() {
     let nodes = NodeOptions::from(std::collections::BTreeMap::from(set));
     let (resource, topics) = (ConfigResource::Cluster, TopicConfig::default());
     let changed = ConfigChanged { resource, topics, nodes };
-    let decided_on = leader.metadata.image().offset;
-    let proposal = Proposal::new(decided_on, vec![changed.into()]);
-    let raft = leader.metadata.context.raft.get().expect("has joined");
-    raft.client_write(proposal).await.expect("every node applies it");
+    let (_, is_applied) = leader.write(|_| Fact::Known(changed.clone().into())).await;
+    assert!(is_applied);
     let request = AlterConfigRequest {
         set: [("log_level".to_owned(), "warn".to_owned())].into(),
         ..Default::default()
