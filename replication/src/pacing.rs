@@ -41,6 +41,17 @@ const SATURATED_SYNC: Micros = 150_000;
 const SATURATION_WINDOW: Micros = 10 * SECOND;
 const SATURATED_WINDOWS: u32 = 3;
 
+/// A directory is idle if its logs grew by less than this in that time.
+const IDLE_BYTES: u64 = 128 * 1024;
+const IDLE_TIME: Micros = 8 * SECOND;
+
+/// After a saturated sync, a lack of appends may be a stall, which more work would prolong.
+const STALL_TIME: Micros = 30 * SECOND;
+
+/// The most recovery points in one step, beside live writes and otherwise.
+const PACED_POINTS: usize = 3;
+const URGENT_POINTS: usize = 16;
+
 /// A kind of background work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Priority {
@@ -50,6 +61,9 @@ pub(crate) enum Priority {
     Maintenance,
     /// Retention and recovery points, which wait for syncs rather than for bytes. They share a quarter.
     Housekeeping,
+    /// Work that waits for an idle directory. It gets half even of an uncontended disk, because the
+    /// next live write and the disk's probe must find a gap.
+    Idle,
 }
 
 /// The cost of one step of background work.
@@ -123,12 +137,15 @@ impl Schedule {
 pub(crate) struct DiskLoad {
     contended_until: Micros,
     /// By priority.
-    schedules: [Schedule; 3],
+    schedules: [Schedule; 4],
     /// Concurrent syncs count once.
     counted_until: Micros,
     window: u64,
     saturated_in_window: Micros,
     saturated_windows: u32,
+    /// The bytes appended to the directory's logs when they last grew.
+    appended: Option<u64>,
+    idle_from: Micros,
     /// The total time in which a live write waited for the disk.
     pub(crate) busy: Micros,
     /// The total of all pauses.
@@ -143,10 +160,23 @@ impl DiskLoad {
         (self.busy, self.counted_until) = (self.busy + new, now);
         if took >= SATURATED_SYNC {
             self.saturated_in_window += new;
+            self.idle_from = now + STALL_TIME;
         }
         if is_shared && took >= SLOW_SYNC {
             self.contended_until = now + CONTENTION;
         }
+    }
+
+    /// `total`: the bytes appended to the directory's logs so far.
+    pub(crate) fn on_appended(&mut self, total: u64, now: Micros) {
+        if self.appended.is_none_or(|before| total.abs_diff(before) >= IDLE_BYTES) {
+            (self.appended, self.idle_from) = (Some(total), self.idle_from.max(now + IDLE_TIME));
+        }
+    }
+
+    /// Whether the disk has time for optional work.
+    pub(crate) fn is_idle(&self, now: Micros) -> bool {
+        now >= self.idle_from
     }
 
     fn is_contended(&self, now: Micros) -> bool {
@@ -155,7 +185,8 @@ impl DiskLoad {
 
     /// A step has ended. Returns how long its task must pause.
     pub(crate) fn on_step(&mut self, priority: Priority, step: Step, now: Micros) -> Micros {
-        let is_slow = step.took >= SLOW_STEP && self.is_contended(now);
+        let is_slow =
+            step.took >= SLOW_STEP && (priority == Priority::Idle || self.is_contended(now));
         let schedule = &mut self.schedules[priority as usize];
         // Concurrent steps wait for each other, so their time counts once.
         let waited = match is_slow {
@@ -165,12 +196,13 @@ impl DiskLoad {
                 .min(now.saturating_sub(std::mem::replace(&mut schedule.waited_until, now))),
         };
         let mut turn = match priority {
+            Priority::Idle => 2 * waited,
             Priority::Backlog => 3 * waited,
             Priority::Maintenance | Priority::Housekeeping => 4 * waited,
         };
         match schedule.rate(self.contended_until, now) {
             Some(rate) => turn = turn.max(step.bytes.saturating_mul(SECOND) / rate),
-            None if priority == Priority::Housekeeping => {}
+            None if matches!(priority, Priority::Housekeeping | Priority::Idle) => {}
             None => schedule.measure(step.bytes, turn, now),
         }
         if turn == 0 {
@@ -187,7 +219,7 @@ impl DiskLoad {
         let (since, duration) = match priority {
             // Most consumers read from the page cache, where small reads would only cost CPU time.
             Priority::Backlog => (self.schedules[priority as usize].paused_until, CONTENTION),
-            Priority::Maintenance | Priority::Housekeeping => {
+            Priority::Maintenance | Priority::Housekeeping | Priority::Idle => {
                 (self.contended_until, PROBE_LIFETIME)
             }
         };
@@ -249,6 +281,22 @@ pub(crate) fn due_recovery_points<T>(mut logs: Vec<(u64, T)>, budget: u64) -> Ve
         total + bytes > budget
     });
     due.map(|(_, log)| log).collect()
+}
+
+/// How many logs get their recovery points in the next step. `dirty_bytes` has an entry for each
+/// log that is due. A step writes them all at once, and a live write waits for that.
+pub(crate) fn points_in_step(
+    dirty_bytes: impl Iterator<Item = u64>,
+    is_overdue: bool,
+    is_idle: bool,
+) -> usize {
+    let mut total = 0;
+    let max_logs = if is_overdue || is_idle { URGENT_POINTS } else { PACED_POINTS };
+    let fitting = dirty_bytes.take(max_logs).take_while(|bytes| {
+        total += bytes;
+        is_overdue || total <= WRITEBACK_BYTES
+    });
+    fitting.count().max(1)
 }
 
 #[cfg(test)]
@@ -370,6 +418,39 @@ mod tests {
                 assert!(!load.is_saturated(now));
             }
             assert_eq!([30, 40].map(|at| load.is_saturated(at * SECOND)), [expected, false]);
+        }
+    }
+
+    #[test]
+    fn a_stalled_directory_is_not_idle() {
+        for (took, idle_from) in [(SLOW_SYNC, 18), (SATURATED_SYNC, 39)] {
+            let mut load = DiskLoad::default();
+            let first_idle = (0..60).find(|second| {
+                if *second < 10 {
+                    load.on_write(took, true, second * SECOND);
+                }
+                // A trickle follows ten seconds of load.
+                load.on_appended(second.min(&10) * IDLE_BYTES + second, second * SECOND);
+                load.is_idle(second * SECOND)
+            });
+            assert_eq!(first_idle, Some(idle_from));
+        }
+    }
+
+    #[test]
+    fn idle_work_leaves_gaps_without_live_writes() {
+        for (took, expected) in [(SLOW_STEP - 1, 0), (SECOND, SECOND), (8 * SECOND, MAX_PAUSE)] {
+            assert_eq!(DiskLoad::default().on_step(Priority::Idle, lasting(took), took), expected);
+        }
+    }
+
+    #[test]
+    fn only_overdue_recovery_points_are_written_in_large_steps() {
+        for (dirty_kib, expected) in [(0, [3, 16, 16]), (200, [2, 2, 16]), (1000, [1, 1, 16])] {
+            let steps = [(false, false), (false, true), (true, false)].map(|(overdue, idle)| {
+                points_in_step(std::iter::repeat_n(dirty_kib * 1024, 100), overdue, idle)
+            });
+            assert_eq!(steps, expected);
         }
     }
 

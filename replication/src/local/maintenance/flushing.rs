@@ -5,7 +5,7 @@ use super::pause;
 use crate::local::Context;
 use crate::local::state::journals::write_back;
 use crate::local::state::partition::{Message, Partition};
-use crate::pacing::{Priority, due_recovery_points};
+use crate::pacing::{Priority, due_recovery_points, points_in_step};
 use ottla_commitlog::{Log, write_recovery_points};
 use ottla_host::blocking;
 use std::sync::Arc;
@@ -22,16 +22,8 @@ const MAX_DIRTY_LOGS: usize = 128;
 const WRITEBACK_LOGS: usize = 10;
 const WRITEBACK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A directory is idle if its logs grew by less than this in that time.
-const IDLE_BYTES: u64 = 128 * 1024;
-const IDLE_TIME: Duration = Duration::from_secs(8);
-
 /// The part of `recovery_bytes` that an idle node leaves in its logs, and in its journals.
 const IDLE_PART: u64 = 96;
-
-/// Recovery points per step, beside live writes and otherwise.
-const PACED_POINTS: usize = 3;
-const URGENT_POINTS: usize = 16;
 
 pub(super) async fn run(context: &Context, directory: usize) {
     tokio::join!(
@@ -86,19 +78,16 @@ async fn update_link(context: &Context, directory: usize) {
 }
 
 async fn limit_recovery(context: &Context, directory: usize) {
-    let (mut busy_at, mut appended_then, mut interval) = (Instant::now(), 0, INTERVAL);
+    let (pacer, mut interval) = (&context.pacers[directory], INTERVAL);
     while pause(context, Instant::now(), |_| interval).await {
         interval = INTERVAL;
         let all = partitions(context, directory);
-        let appended: u64 = all.iter().filter_map(|it| Some(it.log()?.appended_bytes())).sum();
-        if appended.abs_diff(appended_then) >= IDLE_BYTES {
-            (busy_at, appended_then) = (Instant::now(), appended);
-        }
+        pacer.on_appended(all.iter().filter_map(|it| Some(it.log()?.appended_bytes())).sum());
         let mut budget = context.limits().recovery_bytes / context.data_dirs.count() as u64;
-        let (overdue, is_idle) = (budget + budget / 8, busy_at.elapsed() >= IDLE_TIME);
-        if is_idle && let Some(commits) = context.journals.get(directory) {
+        let (overdue, is_idle) = (budget + budget / 8, pacer.is_idle());
+        let commits = context.journals.get(directory).filter(|_| is_idle);
+        if commits.is_some() {
             budget /= IDLE_PART;
-            commits.shrink(budget).await;
         }
         let survey = || {
             Vec::from_iter(
@@ -108,23 +97,34 @@ async fn limit_recovery(context: &Context, directory: usize) {
         let logs = blocking(survey).await.unwrap_or_default();
         let is_overdue = logs.iter().map(|(bytes, _)| bytes).sum::<u64>() > overdue;
         let due = due_recovery_points(logs, budget);
-        for step in due.chunks(if is_overdue || is_idle { URGENT_POINTS } else { PACED_POINTS }) {
-            if context.stop.is_cancelled() {
-                return;
-            }
-            if !write_points(context, step, is_overdue).await {
+        let mut due = due.as_slice();
+        let priority = if is_idle { Priority::Idle } else { Priority::Housekeeping };
+        while !due.is_empty() && !context.stop.is_cancelled() && pacer.is_idle() == is_idle {
+            let dirty = due.iter().map(|it| it.log().map_or(0, |log| log.dirty_bytes()));
+            let step;
+            (step, due) = due.split_at(points_in_step(dirty, is_overdue, is_idle));
+            if !write_points(context, step, (!is_overdue).then_some(priority)).await {
                 interval = FAILURE_BACKOFF;
             }
+        }
+        // Last, or its steps would fill the gaps between those above.
+        if let Some(commits) = commits.filter(|_| due.is_empty()) {
+            commits.shrink(budget).await;
         }
     }
 }
 
-async fn write_points(context: &Context, partitions: &[Arc<Partition>], is_overdue: bool) -> bool {
+/// Without a `priority`, no pause follows.
+async fn write_points(
+    context: &Context,
+    partitions: &[Arc<Partition>],
+    priority: Option<Priority>,
+) -> bool {
     let logs = Vec::from_iter(partitions.iter().filter_map(|it| it.log().cloned()));
     let write = move || write_recovery_points(&Vec::from_iter(logs.iter().map(Arc::as_ref)));
-    let written = match is_overdue {
-        true => blocking(write).await,
-        false => context.pacer(&partitions[0]).run(Priority::Housekeeping, write).await,
+    let written = match priority {
+        None => blocking(write).await,
+        Some(priority) => context.pacer(&partitions[0]).run(priority, write).await,
     };
     for partition in partitions {
         if let Some(reason) = partition.log().and_then(|log| log.offline_reason()) {

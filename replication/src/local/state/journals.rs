@@ -24,7 +24,7 @@ const MAX_LOGS_PER_COMMIT: usize = 1024;
 /// Wait after a failed checkpoint, which succeeds only once the failed log is deleted.
 const CHECKPOINT_BACKOFF: Duration = Duration::from_secs(10);
 
-/// The wait between the steps of a checkpoint that is ahead of its schedule.
+/// The shortest wait between the steps of a checkpoint that is ahead of its schedule, beside live writes.
 const STEP_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A checkpoint that hangs on one segment must not stop the other logs.
@@ -122,8 +122,7 @@ impl GroupCommit {
             (Arc::clone(&self.journal), self.usage.borrow().file_bytes > bytes);
         // The journal reports its own failure.
         if is_larger && let Ok(Ok(usage)) = blocking(move || journal.shrink(bytes)).await {
-            // Counting as full, the checkpoint does not pause until there is another commit.
-            self.on_usage(JournalUsage { fill: 1.0, ..usage });
+            self.on_usage(usage);
         }
     }
 
@@ -223,7 +222,7 @@ impl GroupCommit {
                 return Ok(());
             }
             let steps = std::iter::repeat_n(Arc::clone(&checkpoint), due(&usage.borrow()).max(1));
-            pause = STEP_INTERVAL;
+            pause = if self.pacer.is_idle() { Duration::ZERO } else { STEP_INTERVAL };
             for step in join_all(steps.map(|it| blocking(move || timed(|| it.step())))).await {
                 let (result, took) = step?;
                 result?;

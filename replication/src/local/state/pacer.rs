@@ -71,6 +71,14 @@ impl Pacer {
         self.load.lock().on_write(took.as_micros() as Micros, is_shared, self.clock.micros());
     }
 
+    pub(crate) fn on_appended(&self, total: u64) {
+        self.load.lock().on_appended(total, self.clock.micros());
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.load.lock().is_idle(self.clock.micros())
+    }
+
     pub(crate) fn needs_small_steps(&self, priority: Priority) -> bool {
         self.load.lock().needs_small_steps(priority, self.clock.micros())
     }
