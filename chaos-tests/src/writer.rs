@@ -8,8 +8,8 @@ use std::collections::VecDeque;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// Pause between two records of [`RecordingWriter::write_until_healed`].
-const PAUSE: Duration = Duration::from_millis(10);
+/// The default of [`Environment::pause`].
+pub(crate) const PAUSE: Duration = Duration::from_millis(10);
 
 /// The name of a partition in a history.
 #[must_use]
@@ -29,6 +29,11 @@ pub trait Environment {
 
     /// Time since the start of the run.
     fn elapsed(&self) -> Duration;
+
+    /// The pause between two records of a writer that runs until the faults have ended.
+    fn pause(&self) -> Duration {
+        PAUSE
+    }
 
     /// Called for every completed write, before it is recorded.
     fn completed(&self, _send: &Send, _outcome: Outcome, _error: Option<&ClientError>) {}
@@ -144,7 +149,7 @@ impl<E: Environment> RecordingWriter<E> {
                 }
                 _ => {}
             }
-            sleep(PAUSE).await;
+            sleep(self.environment.pause()).await;
         }
         Ok(())
     }

@@ -5,7 +5,7 @@
 use super::access::Connector;
 use super::say::Say;
 use crate::history::{Call, Ordered, Outcome, Recorder, Run};
-use crate::writer::{Environment, RecordingWriter, key, writer_of};
+use crate::writer::{Environment, PAUSE, RecordingWriter, key, writer_of};
 use anyhow::Context as _;
 use ottla_client::{
     Acks, Client, ClientError, NewTopic, PartitionReader, Producer, ProducerOptions,
@@ -106,6 +106,7 @@ pub(super) struct Load {
     histories: Histories,
     say: Say,
     healed: Arc<AtomicBool>,
+    is_light: Arc<AtomicBool>,
     writers: JoinSet<anyhow::Result<()>>,
     readers: JoinSet<anyhow::Result<()>>,
 }
@@ -122,9 +123,10 @@ impl Load {
         histories: Histories,
         say: Say,
     ) -> anyhow::Result<Self> {
-        let healed = Arc::new(AtomicBool::new(false));
+        let (healed, is_light) = Default::default();
         let (writers, readers) = (JoinSet::new(), JoinSet::new());
-        let mut load = Self { connector, nodes, histories, say, healed, writers, readers };
+        let mut load =
+            Self { connector, nodes, histories, say, healed, is_light, writers, readers };
         for (name, acks, again) in TOPICS {
             // Each has a client of its own, since connections fail one by one.
             let client = load.connector.connect().await?;
@@ -138,7 +140,8 @@ impl Load {
             };
             let producer = Producer::new(&client, options);
             for partition in 0..PARTITIONS {
-                let nemesis = Nemesis { recorder: load.histories.of(acks).clone(), say };
+                let is_light = Arc::clone(&load.is_light);
+                let nemesis = Nemesis { recorder: load.histories.of(acks).clone(), say, is_light };
                 let (key, healed) = (key(name, partition), Arc::clone(&load.healed));
                 let writer = RecordingWriter::new(nemesis, writer_of(&key), &producer, name, acks);
                 load.writers.spawn(writer.await?.write_until_healed(
@@ -153,6 +156,13 @@ impl Load {
             }
         }
         Ok(load)
+    }
+
+    /// A light load has a tenth of the rate, and fits through a slow link or disk. At the full
+    /// rate, acks 0 and 1 can roll a segment per second on one node, which takes all the syncs of a
+    /// slow disk.
+    pub(super) fn set_light(&self, is_light: bool) {
+        self.is_light.store(is_light, Relaxed);
     }
 
     fn reader(&self, client: &Client, (topic, acks): (&str, Acks), partition: u32) -> Reader {
@@ -224,6 +234,7 @@ pub(super) async fn create(client: &Client, name: &str, partitions: u32) -> anyh
 struct Nemesis {
     recorder: Recorder,
     say: Say,
+    is_light: Arc<AtomicBool>,
 }
 
 impl Environment for Nemesis {
@@ -233,6 +244,10 @@ impl Environment for Nemesis {
 
     fn elapsed(&self) -> Duration {
         self.say.elapsed()
+    }
+
+    fn pause(&self) -> Duration {
+        if self.is_light.load(Relaxed) { 10 * PAUSE } else { PAUSE }
     }
 }
 

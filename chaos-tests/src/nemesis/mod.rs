@@ -186,7 +186,7 @@ async fn in_place(options: Options, world: Option<Arc<World>>) -> anyhow::Result
     let hand = Hand::new(cluster, world, client, kafka.progress(), rng);
     let mut nemesis = Nemesis { say, hand, operators, monitor, histories, failures: Vec::new() };
     tokio::select! {
-        hurt = nemesis.hurt(options) => hurt?,
+        hurt = nemesis.hurt(options, &load) => hurt?,
         // Stop in order, so that nothing is left behind.
         interrupted = tokio::signal::ctrl_c() => {
             interrupted?;
@@ -286,7 +286,7 @@ struct Nemesis {
 }
 
 impl Nemesis {
-    async fn hurt(&mut self, options: Options) -> anyhow::Result<()> {
+    async fn hurt(&mut self, options: Options, load: &Load) -> anyhow::Result<()> {
         let until = Instant::now() + options.lasts;
         let mut degradations = plan::degradations(options.seed, PARTITIONS);
         for (count, window) in (1..).zip(windows(options.seed, options.means, PARTITIONS)) {
@@ -297,7 +297,9 @@ impl Nemesis {
             if (options.is_degraded || is_due && self.operators.is_idle())
                 && let Some((fault, who)) = degradations.next()
             {
+                load.set_light(fault.slows_commits());
                 self.degrade(fault, who).await;
+                load.set_light(false);
                 continue;
             }
             let mut begun = Vec::new();
