@@ -434,6 +434,7 @@ impl Log {
         // Waits for a deletion of segments, and for a recovery point that is being written.
         let _shape = self.shape.lock();
         self.points.lock().cancel();
+        self.sync_index();
         self.write_out(&writer);
         self.state.write().offline.get_or_insert_with(|| "it is closed".to_owned());
         Ok(())

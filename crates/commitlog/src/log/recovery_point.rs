@@ -216,6 +216,14 @@ impl Log {
         self.vfs().rename(&temporary_path(&path), &path)
     }
 
+    /// Syncs the active segment's indexes, unless the recovery point has done that for all batches.
+    pub(super) fn sync_index(&self) {
+        let Slot { segment, size } = self.state.read().active().clone();
+        if self.points.lock().written != Some((segment.base, size)) {
+            segment.report_index_write(segment.index.lock().sync(self.vfs()));
+        }
+    }
+
     /// Before the log is cut at this position: removes a recovery point that covers more.
     pub(super) fn forget_recovery_point(
         &self,

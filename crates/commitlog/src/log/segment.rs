@@ -432,7 +432,10 @@ impl Segment {
             *index = Index::empty(&self.path);
         }
         let from = index.last().0.map_or(0, |entry| u64::from(entry.position));
-        self.note_from(&mut index, from, size, interval)
+        let entries = index.len();
+        let noted = self.note_from(&mut index, from, size, interval);
+        index.is_backfilled |= index.len() > entries;
+        noted
     }
 
     /// Whether the last index entries agree with the batches.

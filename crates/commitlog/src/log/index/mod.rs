@@ -11,6 +11,10 @@
 //! are written whole and synced before the next segment has a name; if that fails they are
 //! removed. So they are whole or missing, and their last time entry is the segment's largest
 //! timestamp.
+//!
+//! A start reads headers only from the last offset entry on, and relies on the time index for
+//! the batches before it. So it uses only entries that were synced: those below the recovery
+//! point, or all after a clean shutdown.
 
 mod table;
 
@@ -101,6 +105,8 @@ pub(super) struct Index {
     first_timestamp: Option<i64>,
     /// The file names belong to another segment's indexes now.
     pub(super) detached: bool,
+    /// Unwritten entries were added for old batches, which the recovery point may cover.
+    pub(super) is_backfilled: bool,
 }
 
 /// The largest timestamp in a segment.
@@ -145,6 +151,7 @@ impl Index {
             largest: Largest::Known(None),
             first_timestamp: None,
             detached: false,
+            is_backfilled: false,
         }
     }
 
@@ -158,6 +165,7 @@ impl Index {
             largest: Largest::Unknown,
             first_timestamp: None,
             detached: false,
+            is_backfilled: false,
         }
     }
 
@@ -250,16 +258,31 @@ impl Index {
         }
     }
 
-    /// Writes and returns both files, the times first: a start reads headers only from the last
-    /// offset entry on, so the time index must have the largest timestamp up to there.
+    /// Writes and returns both files, the times first: they must not end before the offsets.
     pub(super) fn write(&mut self, vfs: &dyn Vfs) -> io::Result<[Arc<dyn VfsFile>; 2]> {
-        Ok([self.times.write(vfs)?, self.offsets.write(vfs)?])
+        let times = self.times.write(vfs)?;
+        if self.is_backfilled {
+            times.sync_data()?;
+            self.is_backfilled = false;
+        }
+        Ok([times, self.offsets.write(vfs)?])
     }
 
-    /// Completes and syncs the files. If that fails they are removed: a missing index is rebuilt,
-    /// but one that ends early would hide the largest timestamp.
+    /// Makes the active segment's files durable, if they have changed.
+    pub(super) fn sync(&mut self, vfs: &dyn Vfs) -> io::Result<()> {
+        let is_dirty = !self.detached && (self.offsets.is_dirty(vfs) || self.times.is_dirty(vfs));
+        if is_dirty { self.write_durably(vfs) } else { Ok(()) }
+    }
+
+    /// Completes and syncs the files.
     pub(super) fn write_whole(&mut self, vfs: &dyn Vfs) -> io::Result<()> {
         self.push_largest();
+        self.write_durably(vfs)
+    }
+
+    /// Removes the files if it fails: a missing index is rebuilt, but one that ends early would
+    /// hide the largest timestamp.
+    fn write_durably(&mut self, vfs: &dyn Vfs) -> io::Result<()> {
         let written = self.write(vfs).and_then(|files| {
             files.iter().for_each(|file| file.start_writeback());
             files.iter().try_for_each(|file| file.sync_data())

@@ -29,6 +29,8 @@ pub(super) struct Table<E> {
     /// The number of entries in the file, and the last one. `None` until the table is loaded.
     stored: Option<(u64, Option<E>)>,
     unwritten: Vec<E>,
+    /// Whether this table has changed its file.
+    has_changed: bool,
 }
 
 /// A search that can finish without the index's lock, which appends need.
@@ -60,11 +62,11 @@ impl<E: Entry> Search<E> {
 impl<E: Entry> Table<E> {
     /// An empty table. An existing file of that name is replaced.
     pub(super) fn empty(path: PathBuf) -> Self {
-        Self { path, stored: Some((0, None)), unwritten: Vec::new() }
+        Self { path, stored: Some((0, None)), unwritten: Vec::new(), has_changed: false }
     }
 
     pub(super) fn sealed(path: PathBuf) -> Self {
-        Self { path, stored: None, unwritten: Vec::new() }
+        Self { path, stored: None, unwritten: Vec::new(), has_changed: false }
     }
 
     /// Ignores an entry that is out of order, because its batch has a corrupt offset.
@@ -114,6 +116,7 @@ impl<E: Entry> Table<E> {
     pub(super) fn write(&mut self, vfs: &dyn Vfs) -> io::Result<Arc<dyn VfsFile>> {
         let is_new = matches!(self.stored, Some((0, _)));
         let file = if is_new { vfs.create(&self.path)? } else { vfs.open(&self.path)? };
+        self.has_changed |= is_new || !self.unwritten.is_empty();
         if !self.unwritten.is_empty() {
             let mut bytes = Vec::with_capacity(self.unwritten.len() * E::LEN);
             self.unwritten.iter().for_each(|entry| entry.encode(&mut bytes));
@@ -121,6 +124,12 @@ impl<E: Entry> Table<E> {
             (self.stored, self.unwritten) = (Some((self.len() as u64, self.last())), Vec::new());
         }
         Ok(file)
+    }
+
+    /// Whether the file may differ from this table after a power loss.
+    pub(super) fn is_dirty(&self, vfs: &dyn Vfs) -> bool {
+        let has_stale_file = || self.len() == 0 && self.open(vfs).is_ok_and(|(_, count)| count > 0);
+        self.has_changed || self.unwritten() > 0 || has_stale_file()
     }
 
     /// Removes the file, which may be incomplete. A search for its entries then fails.
@@ -169,6 +178,7 @@ impl<E: Entry> Table<E> {
             count -= 1;
         };
         if count * entry_len < len {
+            self.has_changed = true;
             file.set_len(count * entry_len)?;
         }
         self.stored = Some((count, last));

@@ -106,7 +106,7 @@ fn damage(vfs: &SimVfs, which: u8, how: u8) {
             1 => file.set_len(0).expect("empties"),
             2 => file.set_len(len - 1).expect("cuts"),
             // A bit of the last entry.
-            _ => vfs.corrupt(&path, len - 1 - u64::from(how / 4) % 12, 4).expect("within"),
+            _ => vfs.corrupt(&path, len - 1 - u64::from(how / 4) % len.min(12), 4).expect("within"),
         }
     }
 }
@@ -264,6 +264,48 @@ fn a_time_index_that_ends_early_hides_nothing() {
         file.set_len(12 * kept as u64).expect("cuts");
         assert_all_found(&vfs, mode, &format!("{kept} entries kept"));
         assert_eq!(time_index(&vfs, 0), whole, "it was made again");
+    }
+}
+
+/// The largest timestamp is not in the last batches, so only the time index has it.
+fn append_with_peak(log: &Log) {
+    [10, 20, 30, 40, 900, 50, 60, 70].iter().for_each(|time| append(log, &[*time]));
+}
+
+fn dense() -> LogConfig {
+    LogConfig { index_interval_bytes: 0, ..LogConfig::default() }
+}
+
+#[test]
+fn a_power_loss_after_a_clean_shutdown_hides_no_timestamp() {
+    for seed in 0..64 {
+        let vfs = SimVfs::new();
+        let (log, _) = open(&vfs, dense(), OpenMode::Recover);
+        (1..4).for_each(|time| append(&log, &[time]));
+        assert!(crate::write_recovery_points(&[&log]));
+        append_with_peak(&log);
+        log.close().expect("closes");
+        vfs.crash(seed);
+        let (log, _) = open(&vfs, dense(), OpenMode::Clean);
+        assert_eq!(log.offset_for_timestamp(800, 99).expect("reads"), Some((7, 900)), "{seed}");
+    }
+}
+
+#[test]
+fn entries_that_are_added_below_the_recovery_point_hide_no_timestamp() {
+    for seed in 0..64 {
+        let vfs = SimVfs::new();
+        let (log, _) = open(&vfs, dense(), OpenMode::Recover);
+        (1..4).for_each(|time| append(&log, &[time]));
+        log.configure(LogConfig::default());
+        append_with_peak(&log);
+        assert!(crate::write_recovery_points(&[&log]));
+        drop(log);
+        // Indexes the last batches, and writes their entries when it is dropped.
+        drop(open(&vfs, dense(), OpenMode::Recover));
+        vfs.crash(seed);
+        let (log, _) = open(&vfs, dense(), OpenMode::Recover);
+        assert_eq!(log.offset_for_timestamp(800, 99).expect("reads"), Some((7, 900)), "{seed}");
     }
 }
 
