@@ -206,6 +206,38 @@ impl Log {
         self.replace_snapshot(old, end, written);
     }
 
+    /// The offset and bytes of the snapshot that will be the first once the log starts at `start`,
+    /// if it is lost. Only the segments that are about to be deleted can replace it.
+    pub(super) fn derive_first_snapshot(&self, start: Offset) -> Option<(Offset, Vec<u8>)> {
+        let (slots, first, old_start) = {
+            let state = self.state.read();
+            (state.slots.clone(), state.slot_of(start), state.start)
+        };
+        let (at, interval) = (slots[first].segment.base, self.config().index_interval_bytes);
+        // A repair derives the state of a damaged log.
+        let is_damaged = self.has_lost_producers() || !self.damage.lock().is_empty();
+        if first == 0 || is_damaged || self.read_snapshot(at).is_some() {
+            return None;
+        }
+        let restored = snapshots::state_at(self.vfs(), &self.dir, &slots, old_start, at, interval);
+        let producers = restored.ok().filter(|it| !it.is_partial)?.producers;
+        let epochs = self.state.read().epochs.clone();
+        Some((at, self.encode_snapshot(&producers, &epochs, at)))
+    }
+
+    /// Returns the snapshot if it could not be written, which must not stop a deletion.
+    pub(super) fn write_first_snapshot(
+        &self,
+        snapshot: Option<(Offset, Vec<u8>)>,
+    ) -> Result<Option<(Offset, Vec<u8>)>, LogError> {
+        let Some((at, bytes)) = &snapshot else { return Ok(None) };
+        if let Err(error) = snapshots::write_durably(self.vfs(), &self.dir, *at, bytes) {
+            tracing::warn!(dir = %self.dir.display(), %error, "failed to write the producer state");
+            return Ok(snapshot);
+        }
+        self.sync_dir().map(|()| None)
+    }
+
     /// Before the log is closed: writes the state, so that a clean start need not rebuild it.
     /// `active` is the active segment.
     pub(super) fn close_producers(&self, active: &Segment) {
@@ -226,7 +258,14 @@ impl Log {
             let bytes = self.encode_snapshot(&state.producers, &state.epochs, state.end);
             (bytes, state.end, state.stray_snapshot())
         };
-        let written = snapshots::write(self.vfs(), &self.dir, end, &bytes);
+        let written = if end != active.base {
+            snapshots::write(self.vfs(), &self.dir, end, &bytes)
+        } else if self.read_snapshot(end).is_none() {
+            snapshots::write_durably(self.vfs(), &self.dir, end, &bytes)
+        } else {
+            // A power loss could tear the segment's own snapshot if it were written again.
+            Ok(())
+        };
         self.replace_snapshot(old, end, written);
     }
 

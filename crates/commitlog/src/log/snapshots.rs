@@ -20,8 +20,9 @@
 //!   and a lost one costs only a scan.
 //!
 //! A failed write of a snapshot therefore neither refuses appends nor takes the log offline. A
-//! snapshot below the first segment is not used, because it lacks what was deleted since. If
-//! the state cannot be derived completely, a replica repairs it (`producer_repair`).
+//! snapshot below the first segment is not used, because it lacks what was deleted since. So a
+//! deletion first replaces a lost snapshot of the segment that becomes the first. If the state
+//! cannot be derived completely, a replica repairs it (`producer_repair`).
 
 use super::epochs::{Epochs, read_epochs};
 use super::segment::bases;
@@ -129,9 +130,12 @@ pub(super) fn write(vfs: &dyn Vfs, dir: &Path, at: Offset, bytes: &[u8]) -> io::
     checkpoint::write_in_place(vfs, &snapshot_path(dir, at), bytes).map(|_| ())
 }
 
-/// As [`write`], and syncs the file. The caller syncs the directory.
+/// As [`write`], and syncs the file. The caller syncs the directory. Removes the file if the sync
+/// fails, because it would remain readable only until a power loss.
 pub(super) fn write_durably(vfs: &dyn Vfs, dir: &Path, at: Offset, bytes: &[u8]) -> io::Result<()> {
-    checkpoint::write_in_place(vfs, &snapshot_path(dir, at), bytes)?.sync_data()
+    let path = snapshot_path(dir, at);
+    let synced = checkpoint::write_in_place(vfs, &path, bytes)?.sync_data();
+    synced.inspect_err(|_| drop(vfs.remove_file(&path)))
 }
 
 /// Removes the snapshot at `at`. Returns whether there was one. The caller syncs the

@@ -215,7 +215,8 @@ impl Log {
         };
         let stored = producers.as_ref().map_or(Ok(()), |it| self.store_producers(start, it));
         if let Err(error) = stored.and_then(|()| self.write_start(start)) {
-            if created {
+            // After any other error the new start may be recorded, so recovery decides.
+            if created && matches!(error, LogError::DiskFull { .. }) {
                 self.remove_segment(&slot.segment)?;
                 self.sync_dir()?;
             }
@@ -299,6 +300,7 @@ impl Log {
             // A concurrent call has deleted more.
             return Ok(());
         }
+        let unwritten = self.write_first_snapshot(self.derive_first_snapshot(start))?;
         self.write_start(start)?;
         let (removed, changes_epochs) = {
             let mut state = self.state.write();
@@ -313,7 +315,10 @@ impl Log {
         if !removed.is_empty() {
             self.sync_dir()?;
         }
-        drop((removed, shape));
+        drop(removed);
+        // The deletion may have freed the space for it.
+        self.write_first_snapshot(unwritten)?;
+        drop(shape);
         if !changes_epochs {
             return Ok(());
         }

@@ -90,7 +90,7 @@ impl Run {
             // The last batch is recognised as a duplicate, as long as its transaction is open.
             if let Some(last) = self.model.batches_of(id).last()
                 && let Some(step) = &last.step
-                && last.header.last_offset() >= self.model.start
+                && last.header.last_offset() >= self.model.start.max(self.model.halved)
             {
                 let verdict = Judge::new(&state.producers).judge(step, Premise::Nothing, None);
                 let has_ended =

@@ -56,6 +56,7 @@ pub(super) enum Event {
     /// The high watermark moves to the end of a synced batch.
     Commit(u16),
     Wait(u16),
+    /// Half of the time, power is lost while the log is closed.
     CleanRestart,
     /// The process dies; the page cache survives, or is lost (with that seed).
     Crash(Option<u64>),

@@ -99,15 +99,17 @@ impl Run {
         let next = |run: &Self, id| run.next_sequence(id);
         let (raw, expected) = match append.kind {
             Kind::Plain => (self.encode(append, count, None), None),
+            Kind::Idempotent(id) | Kind::Transactional(id) | Kind::Skipping(id)
+                if self.model.may_have_forgotten(id) =>
+            {
+                return None;
+            }
             Kind::Idempotent(id) | Kind::Transactional(id) => {
                 let producer = sequence(id, next(self, id));
                 (self.encode(append, count, producer), None)
             }
             Kind::Skipping(id) => {
-                let last = self.model.batches_of(id).last()?.header.last_offset();
-                if self.model.producers_rebuilt && last < self.model.start {
-                    return None;
-                }
+                self.model.batches_of(id).last()?;
                 let got = next(self, id) + 3;
                 let expected = next(self, id);
                 let refusal =
@@ -251,11 +253,18 @@ impl Run {
         let chosen = possible.iter().position(|model| model.producers().0 == producers);
         self.model = possible.swap_remove(chosen.unwrap_or(0));
         // A reset removes the producers' state first.
-        let resets = matches!(op, Some(Op::Reset(_))) && chosen.is_none();
+        let resets =
+            matches!(op, Some(Op::Reset(_))) && (chosen.is_none() || self.lacks_first_snapshot());
         self.model.producers_rebuilt |=
             resets || recovery.producers_rebuilt && self.model.compacted() > 0;
         self.check();
         self.verify();
+    }
+
+    /// Whether the state of the producers before the first segment is lost. A replica repairs it.
+    fn lacks_first_snapshot(&self) -> bool {
+        let first = self.log().state.read().slots[0].segment.base;
+        first > 0 && self.log().read_snapshot(first).is_none()
     }
 
     fn crash(&mut self, seed: Option<u64>) {
@@ -284,8 +293,15 @@ impl Run {
             Event::CleanRestart => {
                 self.log().close().expect("a healthy disk");
                 self.model.synced = self.model.end;
+                let loses_power = self.values % 2 == 1;
+                if loses_power {
+                    self.vfs.crash(self.values.into());
+                }
                 let recovery = self.open(OpenMode::Clean);
-                assert_eq!(recovery, Recovery::default());
+                // The last snapshot of the producers is not synced.
+                let producers_rebuilt = loses_power && recovery.producers_rebuilt;
+                assert_eq!(recovery, Recovery { producers_rebuilt, ..Recovery::default() });
+                self.model.producers_rebuilt |= producers_rebuilt && self.model.compacted() > 0;
                 self.verify();
             }
             Event::Crash(seed) => self.crash(*seed),
@@ -306,8 +322,12 @@ impl Run {
 
     fn run_with_fault(&mut self, op: &Op, rule: &FaultRule, crash: Option<u64>) {
         self.vfs.fail(rule.clone());
-        let (result, after) = self.perform(op);
+        let (result, mut after) = self.perform(op);
         self.vfs.heal();
+        // A deletion continues even if the snapshot that replaces the batches cannot be written.
+        if matches!(op, Op::DeleteBefore(_) | Op::Retain) && self.lacks_first_snapshot() {
+            (self.model.producers_rebuilt, after.producers_rebuilt) = (true, true);
+        }
         let offline = self.log().offline_reason().is_some();
         // `write_recovery_points` returns no error, so the sync after it reports the failure.
         let is_reported_later = matches!((op, &result), (Op::Sync, Err(LogError::Offline { .. })));

@@ -36,7 +36,7 @@ pub(super) struct Model {
     /// left, so older parts may be missing.
     pub(super) producers_rebuilt: bool,
     /// A reset stopped half-way, below committed records: for records below this offset, newer
-    /// ones of the same key may be gone.
+    /// ones of the same key or producer, for which compaction removed them, may be gone.
     pub(super) halved: u64,
 }
 
@@ -113,6 +113,12 @@ impl Model {
     pub(super) fn batches_of(&self, id: i64) -> Vec<&Written> {
         let of = |batch: &&Written| batch.header.producer_id == id && !batch.header.is_control();
         self.batches.iter().filter(of).collect()
+    }
+
+    /// Whether the state may have been rebuilt without the producer's last batch.
+    pub(super) fn may_have_forgotten(&self, id: i64) -> bool {
+        let is_gone = |it: &&Written| it.header.last_offset() < self.start.max(self.halved);
+        self.producers_rebuilt && self.batches_of(id).last().is_some_and(is_gone)
     }
 
     pub(super) fn has_open(&self, id: i64) -> bool {

@@ -152,6 +152,43 @@ fn a_snapshot_that_cannot_be_written_stops_nothing() {
     }
 }
 
+#[test]
+fn a_deletion_replaces_the_lost_snapshot_of_the_first_segment() {
+    for (operation, disk_stays_full) in
+        [(Operation::Write, false), (Operation::Write, true), (Operation::Sync, false)]
+    {
+        let vfs = SimVfs::new();
+        let (log, _) = open(&vfs, small(), OpenMode::Recover);
+        let places = six(&log);
+        vfs.fail(rule(operation, ".snapshot", Fault::Enospc));
+        log.finish_segment().expect("rolls");
+        if disk_stays_full {
+            vfs.fail(rule(Operation::Write, ".snapshot", Fault::Enospc));
+        }
+        log.delete_before(log.bounds().end).expect("deletes");
+        vfs.crash(1);
+        let (log, _) = open(&vfs, small(), OpenMode::Recover);
+        assert_known(&log, &places);
+    }
+}
+
+#[test]
+fn a_shutdown_does_not_rewrite_the_snapshot_of_an_empty_segment() {
+    for seed in 0..16 {
+        let vfs = SimVfs::new();
+        let (log, _) = open(&vfs, small(), OpenMode::Recover);
+        let places = six(&log);
+        let end = log.bounds().end;
+        log.delete_before(end).expect("deletes");
+        fill(&log, 1, 1);
+        log.finish_segment().expect("rolls");
+        log.truncate_to(end).expect("truncates");
+        log.close().expect("closes");
+        vfs.crash(seed);
+        assert_known(&open(&vfs, small(), OpenMode::Clean).0, &places);
+    }
+}
+
 /// A log without producers has no cost for them: a clean start reads only the last segment,
 /// and a log that was never written to has no snapshot.
 #[test]
