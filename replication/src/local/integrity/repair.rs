@@ -131,6 +131,16 @@ pub(super) async fn clear_suspicions(context: &Context) {
     }
 }
 
+/// Only the leader's epochs can move a blocked truncation, and the first mismatch may end the search.
+fn search_order(
+    mut sources: Vec<Source>,
+    leader: Option<Source>,
+    blocks_truncation: bool,
+) -> Vec<Source> {
+    sources.sort_by_key(|source| blocks_truncation && Some(*source) != leader);
+    sources
+}
+
 async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, LogError> + Send + 'static,
 ) -> Result<T, RepairError> {
@@ -286,7 +296,8 @@ impl Job<'_> {
         };
         let mut silent = self.witnesses();
         let state = self.context.image().partitions.get(&self.partition.id).cloned();
-        for source in self.copies.sources() {
+        let leader = state.as_ref().and_then(|it| it.leader).map(Source::Replica);
+        for source in search_order(self.copies.sources(), leader, self.blocks_truncation) {
             let is_in_sync = self.is_in_sync_with(source, wanted.end);
             let Some(response) = self.copies.batches(source, wanted.clone()).await else {
                 continue;
@@ -302,7 +313,7 @@ impl Job<'_> {
             if let Some(state) = &state
                 && is_mismatch
                 && self.blocks_truncation
-                && state.leader.map(Source::Replica) == Some(source)
+                && leader == Some(source)
             {
                 let (leader_epoch, offset) = (state.leader_epoch, wanted.start);
                 self.partition.send(Message::Event(Event::EpochMismatch { leader_epoch, offset }));
@@ -485,6 +496,16 @@ impl Job<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_blocked_truncation_asks_the_leader_first() {
+        let [follower, leader] = [1, 2].map(|node| Source::Replica(NodeId(node)));
+        let order = |is_blocked| {
+            search_order(vec![follower, leader, Source::Bucket], Some(leader), is_blocked)
+        };
+        assert!(order(true) == [leader, follower, Source::Bucket]);
+        assert!(order(false) == [follower, leader, Source::Bucket]);
+    }
 
     #[test]
     fn a_returning_replica_ends_the_backoff() {
