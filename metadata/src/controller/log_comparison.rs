@@ -135,7 +135,9 @@ pub(super) fn compare(
     let eligible = || all().filter(|(node, _)| partition.elr.contains(node));
     let has_reported = |node: &NodeId| all().any(|(reporter, _)| reporter == *node);
     let missing = || partition.replicas.iter().filter(|node| !has_reported(node));
-    let is_final = is_forced || missing().all(|node| is_retired(image, *node));
+    // Forcing an election that is about to happen anyway loses nothing.
+    let has_all_reports = missing().all(|node| is_retired(image, *node));
+    let is_final = is_forced || has_all_reports;
     let only_dead_missing = !missing().any(|node| image.can_serve(*node, id));
     let has_waited = |(_, log): Report<'_>| log.has_waited && only_dead_missing;
 
@@ -161,7 +163,7 @@ pub(super) fn compare(
         let is_enough =
             reports.len() >= config.effective_min_isr(factor).min(tolerated + 1).min(factor - 1);
         if is_final || (is_enough && !is_behind && has_waited(candidate)) {
-            return Some(Winner::new(node, !is_forced));
+            return Some(Winner::new(node, !is_forced || has_all_reports));
         }
         let is_due = config.unclean_leader_election_enable && has_waited(candidate);
         return is_due.then_some(Winner::new(node, false));
@@ -172,8 +174,7 @@ pub(super) fn compare(
     let longest = all().map(|(_, log)| log.end).fold(committed, Offset::max);
     let has_whole_tail = |(_, log): &Report<'_>| !log.has_lost_tail && log.end >= longest;
     if tracks_losses
-        && is_final
-        && !is_forced
+        && has_all_reports
         && let Some((node, _)) = eligible().find(has_whole_tail)
     {
         return Some(Winner { node, is_complete: false, is_loss: false });

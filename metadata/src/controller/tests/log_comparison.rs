@@ -3,7 +3,7 @@
 use super::acts::Act;
 use super::world::World;
 use crate::controller::LogCondition::{Suspect, Verified};
-use crate::controller::log_comparison::{Evidence, compare};
+use crate::controller::log_comparison::{Evidence, Winner, compare};
 use crate::controller::{Command, LogSummary, Reassign, Reply, ReportLogs};
 use crate::image::Partition;
 use crate::records::LossKind;
@@ -26,6 +26,15 @@ fn waited(log: LogSummary) -> LogSummary {
 
 /// The winner, and whether the election is clean. Replicas without a report are down.
 fn elect(replicas: u64, elr: &[u64], logs: &[(u64, LogSummary)]) -> Option<(u64, bool)> {
+    winner(replicas, elr, logs, false).map(|it| (it.node.0, it.is_complete))
+}
+
+fn winner(
+    replicas: u64,
+    elr: &[u64],
+    logs: &[(u64, LogSummary)],
+    is_forced: bool,
+) -> Option<Winner> {
     let mut image = World::new().image;
     image.brokers.clear();
     let (id, partition) = image.partitions.get_min().expect("a partition");
@@ -41,7 +50,7 @@ fn elect(replicas: u64, elr: &[u64], logs: &[(u64, LogSummary)]) -> Option<(u64,
         fenced: Vec::new(),
         committed: logs.iter().map(|(_, log)| log.committed).max()?,
     };
-    compare(&image, *id, &partition, &evidence, false).map(|it| (it.node.0, it.is_complete))
+    compare(&image, *id, &partition, &evidence, is_forced)
 }
 
 #[test]
@@ -82,6 +91,17 @@ fn no_timeout_elects_a_replica_that_may_lack_committed_records() {
 fn an_intact_replica_needs_no_operator() {
     assert_eq!(elect(1, &[1], &[(1, log(9))]), Some((1, true)));
     assert_eq!(elect(2, &[1, 2], &[(1, waited(log(9)))]), Some((1, true)));
+}
+
+/// An operator can ask between a node's report and its next one, if it was fenced during the first.
+#[test]
+fn forcing_an_election_that_needs_no_operator_is_no_loss() {
+    let is_loss = |replicas, log| winner(replicas, &[1], &[(1, log)], true).map(|it| it.is_loss);
+    let suspect = LogSummary { condition: Suspect, ..log(9) };
+    assert_eq!(is_loss(1, log(9)), Some(false));
+    assert_eq!(is_loss(1, suspect.clone()), Some(false));
+    assert_eq!(is_loss(1, LogSummary { has_lost_tail: true, ..suspect }), Some(true));
+    assert_eq!(is_loss(3, log(9)), Some(true));
 }
 
 #[test]
