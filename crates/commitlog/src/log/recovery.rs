@@ -128,10 +128,13 @@ fn scan_past_holes(
             .recovery
             .hole
             .get_or_insert_with(|| (stop.next, format!("{}: {reason}", name(slot))));
+        // A higher epoch than that of the next batch means that the checkpoint is damaged too.
+        let next_epoch =
+            slot.segment.probe().header_at(next.position, slot.size)?.map(|it| it.leader_epoch);
         for (epoch, start) in
             recorded.iter().filter(|(_, at)| (stop.next..next.offset).contains(at))
         {
-            if seen.last() < Some(epoch) {
+            if seen.last() < Some(epoch) && Some(epoch) <= next_epoch {
                 seen.assign(epoch, start);
             }
         }

@@ -355,6 +355,26 @@ fn a_last_epoch_that_no_batch_confirms_makes_the_log_suspect() {
 }
 
 #[test]
+fn a_hole_does_not_confirm_a_damaged_checkpoint_of_epochs() {
+    for damaged in 0..4 {
+        let vfs = SimVfs::new();
+        let log = replica_with(&vfs, LogConfig::default(), OpenMode::Recover);
+        fill(&log, damaged, 0);
+        let position = log.size_bytes();
+        fill(&log, 3, 1);
+        log.sync().expect("syncs");
+        drop(log);
+        // The last byte of the header, and the last epoch: "1" becomes "9".
+        vfs.corrupt(&log_path(dir(), 0), position + 60, 2).expect("exists");
+        let digit = if damaged == 0 { 4 } else { 8 };
+        vfs.corrupt(&dir().join(crate::log::EPOCHS_FILE), digit, 8).expect("exists");
+        let log = replica_with(&vfs, LogConfig::default(), OpenMode::Recover);
+        assert_eq!(log.last_epoch(), Some(LeaderEpoch(1)), "{damaged}");
+        assert!(log.is_suspect() && !log.damage().is_empty(), "{damaged}");
+    }
+}
+
+#[test]
 fn epochs_are_rebuilt_past_a_damaged_header() {
     let written = || {
         let vfs = SimVfs::new();
