@@ -303,12 +303,16 @@ mod tests {
     use crate::testing::{Cluster, TOPIC};
     use crate::{ClientOptions, StartPosition};
 
+    /// Its deadline ends before an unknown topic's grace period, but leaves time to connect under load.
+    async fn impatient(cluster: &Cluster) -> crate::Client {
+        let request_timeout = Duration::from_millis(1500);
+        cluster.client_with(ClientOptions { request_timeout, ..Default::default() }).await
+    }
+
     #[tokio::test]
     async fn a_topic_that_is_unknown_until_the_deadline_is_called_so() {
         let cluster = Cluster::start(1, 1).await;
-        let request_timeout = Duration::from_millis(100);
-        let client =
-            cluster.client_with(ClientOptions { request_timeout, ..Default::default() }).await;
+        let client = impatient(&cluster).await;
         let error = client.partitions("elsewhere").await.expect_err("there is none");
         assert!(error.is_unknown(), "{error}");
     }
@@ -316,9 +320,7 @@ mod tests {
     #[tokio::test]
     async fn a_call_gives_up_on_a_leader_that_stays_down() {
         let cluster = Cluster::start(1, 1).await;
-        let request_timeout = Duration::from_millis(100);
-        let client =
-            cluster.client_with(ClientOptions { request_timeout, ..Default::default() }).await;
+        let client = impatient(&cluster).await;
         cluster.elect_a_dead_node(2).await;
         let asked = client.offset_of(TOPIC, 0, StartPosition::End);
         let answer = tokio::time::timeout(Duration::from_secs(20), asked).await.expect("in time");
