@@ -71,6 +71,13 @@ pub(crate) struct Evidence {
     pub(crate) is_follower: bool,
 }
 
+impl Evidence {
+    /// Whether a marker may get the checkpoint's epoch. A copy that was not accepted refutes that.
+    pub(crate) fn may_correct_epoch(&self) -> bool {
+        !self.is_contradicted && !self.is_in_bucket
+    }
+}
+
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     Wait,
@@ -166,6 +173,13 @@ mod tests {
         assert_eq!(decide(|it| it.min_hole_end = 17), Report(17));
         let partial = Response { next_offset: Some(11), ..Default::default() };
         assert_eq!(decide(|it| it.responses.push(partial)), Report(11));
+    }
+
+    #[test]
+    fn an_epoch_is_corrected_only_without_another_copy() {
+        assert!(Evidence::default().may_correct_epoch());
+        assert!(!Evidence { is_contradicted: true, ..Default::default() }.may_correct_epoch());
+        assert!(!Evidence { is_in_bucket: true, ..Default::default() }.may_correct_epoch());
     }
 
     #[test]

@@ -2,10 +2,11 @@
 
 use super::cluster::{PATIENCE, Three, values_of};
 use super::full_disk::until;
+use super::transactions;
 use crate::{Acks, Limits};
 use ottla_commitlog::Rewind;
 use ottla_commitlog::checkpoint::write_plain_atomically;
-use ottla_commitlog::format::batch_headers;
+use ottla_commitlog::format::{TxnOutcome, batch_headers};
 use ottla_commitlog::vfs::Vfs;
 use ottla_metadata::controller::{Command, MirrorAction, MirrorCommand};
 use ottla_metadata::records::MirrorCheckpoint;
@@ -92,6 +93,27 @@ async fn a_leader_whose_unreplicated_batch_is_damaged_resigns_and_rejoins() {
     new.produce("t", "later").await.expect("acknowledged");
     assert_eq!(new.read_all("t").await, ["committed", "later"]);
     assert_eq!(three.node(old).log_bytes(id), new.log_bytes(id));
+    three.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_flipped_epoch_of_a_marker_is_corrected_if_no_replica_has_the_marker() {
+    let three = Three::without_memory().await;
+    let id = three.quorum.create_topic("t", &[("durability", "memory")]);
+    three.until_isr(id, &ALL).await;
+    let leader = three.node(three.quorum.leader(id));
+    transactions::end(leader, 7, TxnOutcome::Commit).await;
+    leader.produce("t", "later").await.expect("acknowledged");
+    let intact = leader.log_bytes(id);
+    let logs = ALL.map(|node| Arc::clone(three.node(node).partition(id).log().expect("open")));
+    for (node, log) in ALL.into_iter().zip(&logs) {
+        log.finish_segment().expect("rolls");
+        let segment = log.dir().join(format!("{:020}.log", 0));
+        three.machine(node).vfs.corrupt(&segment, 15, 0x10).expect("exists");
+    }
+    assert_eq!(logs[0].scrub(0, 1).map(|step| step.bytes), Some(0));
+    until("the marker is corrected", || logs[0].damage().is_empty()).await;
+    assert_eq!(three.node(ALL[0]).log_bytes(id), intact);
     three.end().await;
 }
 

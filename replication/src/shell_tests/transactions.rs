@@ -22,7 +22,7 @@ async fn write(node: &Node, id: i64, base_sequence: i32, value: &'static str) ->
 }
 
 /// Its transaction ends.
-async fn end(node: &Node, id: i64, kind: TxnOutcome) {
+pub(super) async fn end(node: &Node, id: i64, kind: TxnOutcome) {
     let marker = encode_marker(&EndTxnMarker { kind, coordinator_epoch: 0 }, id, 1, 2_000);
     let marker = ValidBatch::marker(marker).expect("valid");
     node.send("t", marker, Acks::All, PATIENCE).await.expect("acknowledged");

@@ -8,6 +8,7 @@ use crate::format::{BatchHeader, HEADER_LEN, check_batch};
 use crate::vfs::VfsFile;
 use bytes::Bytes;
 use ottla_proto::{MAX_BATCH_BYTES, Offset};
+use std::ops::Range;
 use std::path::Path;
 
 /// The size of a batch with a transaction marker.
@@ -18,6 +19,7 @@ const PREFIX_BYTES: usize = 16;
 
 /// Positions in a batch header.
 const LENGTH_AT: usize = 8;
+const EPOCH_BYTES: Range<usize> = 12..16;
 const LAST_OFFSET_DELTA_AT: usize = 23;
 
 /// What a damaged segment has at an offset.
@@ -116,6 +118,16 @@ impl Log {
     /// # Errors
     /// `OutOfRange`, `Io`.
     pub fn salvage(&self, from: Offset, max_bytes: usize) -> Result<Salvaged, LogError> {
+        self.salvage_with(from, max_bytes, false)
+    }
+
+    /// With `corrects_epochs`, a marker may be changed to agree with the checkpoint of epochs.
+    pub(super) fn salvage_with(
+        &self,
+        from: Offset,
+        max_bytes: usize,
+        corrects_epochs: bool,
+    ) -> Result<Salvaged, LogError> {
         match self.read_from_disk(from, max_bytes) {
             Err(LogError::Corrupt { .. }) => {}
             read => return read.map(Salvaged::Batches),
@@ -134,7 +146,8 @@ impl Log {
         while let Some(at) =
             next.filter(|at| at.offset <= from || (1..max_bytes).contains(&batches.len()))
         {
-            let Some((header, bytes)) = self.expected_batch(&slot, at, start)? else {
+            let Some((header, bytes)) = self.expected_batch(&slot, at, start, corrects_epochs)?
+            else {
                 next = if batches.is_empty() {
                     segment.probe().next_intact(at, slot.size)?
                 } else {
@@ -188,6 +201,7 @@ impl Log {
         slot: &Slot,
         at: Cursor,
         log_start: Offset,
+        corrects_epochs: bool,
     ) -> Result<Option<(BatchHeader, Vec<u8>)>, LogError> {
         let fits = |header: &BatchHeader| {
             (at.offset..=at.offset.max(log_start)).contains(&header.base_offset)
@@ -200,7 +214,8 @@ impl Log {
         }
         // A lost marker would cost its whole transaction. It is short enough for its CRC to correct a bit.
         let stored = slot.segment.probe().bytes_at(at.position, MARKER_BYTES, slot.size)?;
-        Ok((0..8 * stored.len()).find_map(|bit| {
+        let may_change = |bit: &usize| corrects_epochs || !EPOCH_BYTES.contains(&(bit / 8));
+        Ok((0..8 * stored.len()).filter(may_change).find_map(|bit| {
             let mut bytes = stored.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);
             let is_whole = |it: &BatchHeader| it.total_len() == MARKER_BYTES;

@@ -324,6 +324,12 @@ impl Job<'_> {
                 break;
             }
         }
+        let shared = Arc::clone(repair);
+        if evidence.may_correct_epoch()
+            && on_disk(move || shared.lock().correct_marker_epoch()).await? > 0
+        {
+            return Ok(());
+        }
         evidence.has_silent_witness = !silent.is_empty();
         let log = Arc::clone(self.log);
         evidence.next_local = match on_disk(move || log.salvage(wanted.start, 1)).await {

@@ -193,6 +193,19 @@ impl Repair {
         }
     }
 
+    /// Copies the next batch if it is a marker with one flipped bit in its leader epoch, and returns
+    /// its size. No CRC covers that epoch, and the checkpoint may be what is wrong. So this is only
+    /// for markers that no other replica has.
+    ///
+    /// # Errors
+    /// As [`append`](Self::append).
+    pub fn correct_marker_epoch(&mut self) -> Result<u64, LogError> {
+        match self.log.salvage_with(self.remaining.start, 1, self.overruling.is_none()) {
+            Ok(Salvaged::Batches(marker)) => self.append(&marker, false),
+            Ok(Salvaged::HoleUntil(_)) | Err(_) => Ok(0),
+        }
+    }
+
     /// Notes that appended batches may lack the tombstones and markers below `horizon`.
     pub fn raise_purge_horizon(&mut self, horizon: Offset) {
         self.purged_to = self.purged_to.max(horizon);

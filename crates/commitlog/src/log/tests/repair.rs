@@ -1,6 +1,8 @@
 //! A replica finds damage in its files, keeps the evidence, and repairs it from another copy.
 
 use super::*;
+use crate::format::{EndTxnMarker, TxnOutcome, encode_marker};
+use crate::log::epochs::Epochs;
 use crate::log::segment::{bases, log_path};
 use crate::vfs::Vfs;
 
@@ -208,6 +210,55 @@ fn only_an_authoritative_copy_overrules_the_leader_epochs() {
     assert_eq!(repair(&log, &source, false), None);
     repair(&log, &source, true).expect("repairs");
     assert_intact(&vfs, &source);
+}
+
+/// Two records in epoch 2, and then a marker and a record in epoch 3. Returns the marker's position.
+fn with_marker(vfs: &SimVfs) -> (Arc<Log>, u64) {
+    let log = replica_with(vfs, LogConfig::default(), OpenMode::Recover);
+    fill(&log, 2, 2);
+    let position = log.size_bytes();
+    let marker = EndTxnMarker { kind: TxnOutcome::Commit, coordinator_epoch: 0 };
+    let marker = ValidBatch::marker(encode_marker(&marker, 7, 0, NOW)).expect("valid");
+    log.append_as_leader(vec![marker], LeaderEpoch(3), NOW).expect("appends");
+    fill(&log, 1, 3);
+    log.finish_segment().expect("rolls");
+    (log, position)
+}
+
+#[test]
+fn a_marker_is_not_changed_to_agree_with_wrong_epochs() {
+    let (source, _) = with_marker(&SimVfs::new());
+    let vfs = SimVfs::new();
+    let (log, _) = with_marker(&vfs);
+    // As if they had been rebuilt while the marker was unreadable.
+    let mut epochs = Epochs::default();
+    epochs.assign(LeaderEpoch(2), 0);
+    epochs.assign(LeaderEpoch(3), 3);
+    log.state.write().epochs = epochs;
+    assert_eq!((scrub(&log), log.salvage(2, 1).ok()), (1, Some(Salvaged::HoleUntil(3))));
+    repair(&log, &source, true).expect("repairs");
+    assert_intact(&vfs, &source);
+}
+
+#[test]
+fn any_flipped_bit_of_a_marker_is_corrected_without_a_copy() {
+    let (source, _) = with_marker(&SimVfs::new());
+    for bit in 0..8 * source.read(2, u64::MAX, 1).expect("intact").len() as u64 {
+        let vfs = SimVfs::new();
+        let (log, position) = with_marker(&vfs);
+        vfs.corrupt(&log_path(dir(), 0), position + bit / 8, 1 << (bit % 8)).expect("exists");
+        let mut repair = log.start_repair(0).expect("starts");
+        while repair.remaining().is_some() {
+            let copied = repair.copy_local().expect("writes");
+            assert!(copied > 0 || repair.correct_marker_epoch().expect("writes") > 0, "bit {bit}");
+        }
+        assert!(repair.finish().expect("finishes"));
+        assert_eq!(
+            log.read(0, u64::MAX, 999).ok(),
+            source.read(0, u64::MAX, 999).ok(),
+            "bit {bit}"
+        );
+    }
 }
 
 #[test]
