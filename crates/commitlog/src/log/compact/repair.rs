@@ -301,7 +301,8 @@ impl Repair {
         log.damage.lock().remove(&base);
         log.state.write().uncleanable = false;
         if let Some(overruling) = &self.overruling {
-            log.rebuild_epochs(overruling)?;
+            // Other damage can prevent this. The new batches are unreadable until a retry succeeds.
+            log.rebuild_epochs(overruling).inspect_err(|error| log.record_damage(base, error))?;
         }
         Ok(true)
     }

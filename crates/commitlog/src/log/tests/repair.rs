@@ -45,16 +45,20 @@ pub(super) fn scrub(log: &Log) -> usize {
 pub(super) fn repair(log: &Arc<Log>, source: &Log, is_authoritative: bool) -> Option<u64> {
     let mut copied = 0;
     while let Some(damage) = log.damage().first() {
-        let mut repair = log.start_repair(damage.offset).ok()?;
-        while let Some(wanted) = repair.remaining() {
-            if repair.copy_local().ok()? == 0 {
-                let batches = source.read(wanted.start, u64::MAX, 1).expect("intact");
-                copied +=
-                    repair.append(&batches, is_authoritative).ok().filter(|size| *size > 0)?;
-            }
-        }
-        assert!(repair.finish().ok()?);
+        copied += repair_at(log, damage.offset, source, is_authoritative)?;
     }
+    Some(copied)
+}
+
+fn repair_at(log: &Arc<Log>, offset: u64, source: &Log, is_authoritative: bool) -> Option<u64> {
+    let (mut repair, mut copied) = (log.start_repair(offset).ok()?, 0);
+    while let Some(wanted) = repair.remaining() {
+        if repair.copy_local().ok()? == 0 {
+            let batches = source.read(wanted.start, u64::MAX, 1).expect("intact");
+            copied += repair.append(&batches, is_authoritative).ok().filter(|size| *size > 0)?;
+        }
+    }
+    assert!(repair.finish().ok()?);
     Some(copied)
 }
 
@@ -209,6 +213,27 @@ fn only_an_authoritative_copy_overrules_the_leader_epochs() {
     assert!(scrub(&log) > 0);
     assert_eq!(repair(&log, &source, false), None);
     repair(&log, &source, true).expect("repairs");
+    assert_intact(&vfs, &source);
+}
+
+#[test]
+fn a_repair_is_repeated_if_other_damage_kept_it_from_correcting_the_epochs() {
+    let source = replica(&written().0, OpenMode::Clean);
+    let (vfs, bases) = written();
+    // The batches around the start of the second epoch, and the magic byte of a later one.
+    vfs.remove_file(&dir().join(crate::log::EPOCHS_FILE)).expect("exists");
+    vfs.open(&log_path(dir(), bases[1])).and_then(|file| file.set_len(9)).expect("exists");
+    vfs.corrupt(&log_path(dir(), bases[3]), 16, 1).expect("exists");
+    let log = replica(&vfs, OpenMode::Clean);
+    assert_ne!(log.epoch_of(7), source.epoch_of(7));
+    scrub(&log);
+    while log.damage().first().is_some_and(|it| it.offset < bases[1]) {
+        repair_at(&log, log.damage()[0].offset, &source, true).expect("repairs");
+    }
+    assert_eq!(repair_at(&log, bases[1], &source, true), None);
+    repair_at(&log, bases[3], &source, true).expect("repairs");
+    repair(&log, &source, true).expect("repairs");
+    assert_eq!(log.epoch_of(7), source.epoch_of(7));
     assert_intact(&vfs, &source);
 }
 
