@@ -251,8 +251,9 @@ impl<'a> Opening<'a> {
     fn walk_epochs(&self) -> Result<(Epochs, Vec<Offset>), LogError> {
         let (mut epochs, mut unverified, mut last) = (Epochs::default(), Vec::new(), None);
         for (index, Slot { segment, size }) in self.slots.iter().enumerate() {
-            // The journal's replay may have appended current batches to an outdated file.
-            let may_be_mixed = self.recovery.segments_scanned > 0 && index + 1 == self.slots.len();
+            // A replay mixes two histories if the segment or the journal is outdated. An outdated
+            // journal is replayed even after a clean shutdown.
+            let may_be_mixed = index + 1 == self.slots.len();
             let mut from = Some(Cursor { position: 0, offset: segment.base });
             while let Some(mut next) = from.take() {
                 let mut walker = segment.walk(next.position, *size, HEADERS_CHUNK_BYTES);

@@ -4,8 +4,8 @@
 //! it. As in Raft, a batch with the right epoch confirms all earlier batches of its file. So the last
 //! batch is compared with the checkpoint of epochs. If that was rebuilt from the batches, it confirms
 //! nothing: a segment whose last epoch does not continue in the next one is then *unverified*, and a
-//! repair replaces it with another copy. After a crash, so is the last segment if the epoch changes
-//! within it.
+//! repair replaces it with another copy. So is the last segment if the epoch changes within it,
+//! because the journal is replayed there.
 
 use super::segment::{Segment, UNVERIFIED, base_of};
 use super::walk::LOOKUP_CHUNK_BYTES;

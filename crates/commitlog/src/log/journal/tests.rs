@@ -258,6 +258,37 @@ fn a_corrupt_frame_does_not_bring_truncated_records_back() {
 }
 
 #[test]
+fn truncated_records_of_an_outdated_journal_are_never_read()
+-> Result<(), Box<dyn std::error::Error>> {
+    for mode in [OpenMode::Clean, OpenMode::Recover] {
+        let vfs = SimVfs::new();
+        let journal = open(&vfs, LARGE);
+        let log = log(&journal, 0);
+        assert!(write(&journal, &log, "old"));
+        let path = Path::new(DIR).join(FILE_NAMES[0]);
+        let older = crate::checkpoint::read_plain(&vfs, &path)?.expect("exists");
+        log.truncate_to(0)?;
+        log.start_epoch(LeaderEpoch(2))?;
+        assert!(write(&journal, &log, "new") && write(&journal, &log, "later"));
+        log.close()?;
+        journal.empty()?;
+        drop((log, journal));
+        crate::checkpoint::write_plain_atomically(&vfs, &path, &older)?;
+        vfs.remove_file(&log_dir(0).join(crate::log::EPOCHS_FILE))?;
+
+        let (log, _) = open(&vfs, LARGE).open_log(
+            &log_dir(0),
+            LogConfig::default(),
+            mode,
+            Default::default(),
+        )?;
+        assert!(matches!(log.read(0, u64::MAX, 1), Err(LogError::Corrupt { .. })), "{mode:?}");
+        assert_eq!(log.damage().len(), 1, "{mode:?}");
+    }
+    Ok(())
+}
+
+#[test]
 fn cached_records_around_a_corrupt_frame_survive() -> Result<(), Box<dyn std::error::Error>> {
     let vfs = SimVfs::new();
     let (journal, killed) = with_cached_record(&vfs);
