@@ -2,6 +2,7 @@
 //! the journal, so each use reads the frames again.
 
 use super::FILE_NAMES;
+use super::conflict::{self, Conflict};
 use super::frame::{Append, Record};
 use super::reader::FrameFile;
 use super::volume::{self, Link};
@@ -35,6 +36,8 @@ pub(super) struct Target {
     /// probably cancelled those in it.
     skipped: Range<u64>,
     pub(super) epochs: Option<Vec<u8>>,
+    /// Where the appends start to replace other records.
+    pub(super) overwritten: Option<Conflict>,
 }
 
 /// What the frames say about one log.
@@ -74,15 +77,14 @@ impl Contents {
                 && let Some(base) = last_segment(vfs, dir, &name)?
             {
                 let path = log_path(&dir.join(&name), base);
-                this.logs.insert(
-                    name,
-                    Target { path, base, skipped: forgotten_at..trusted_from, epochs },
-                );
+                let skipped = forgotten_at..trusted_from;
+                this.logs.insert(name, Target { path, base, skipped, epochs, overwritten: None });
             }
         }
         if trusted_from > 0 {
             this.keep_harmless_appends(vfs)?;
         }
+        this.resolve_conflicts(vfs)?;
         Ok(this)
     }
 
@@ -145,6 +147,31 @@ impl Contents {
         Ok(())
     }
 
+    /// The higher epoch wins. It is usually the later history, but not always, so the replay sets the
+    /// other records aside.
+    fn resolve_conflicts(&mut self, vfs: &dyn Vfs) -> Result<(), LogError> {
+        let conflicts = self.fold(
+            |path| vfs.open_read_only(path),
+            |segment, first: &mut Option<Conflict>, append, is_skipped| {
+                if first.is_none() && !is_skipped {
+                    *first = conflict::find(&*segment.file, &append)?;
+                }
+                Ok(())
+            },
+        )?;
+        for log in self.logs.values_mut() {
+            match conflicts.get(&log.path).and_then(|(_, first)| *first) {
+                Some(Conflict { is_segment_newer: true, .. }) => {
+                    (log.skipped.end, log.epochs) = (u64::MAX, None);
+                    let reason = "the journal is older than this segment";
+                    self.damage.get_or_insert((log.path.clone(), reason));
+                }
+                conflict => log.overwritten = conflict,
+            }
+        }
+        Ok(())
+    }
+
     /// Passes each append that is not cancelled to `visit`, with its segment, that segment's state, and
     /// whether the append is skipped.
     pub(super) fn fold<T: Default>(
@@ -185,6 +212,14 @@ impl Contents {
 pub(super) struct Opened<'a> {
     pub(super) path: &'a Path,
     pub(super) file: Arc<dyn VfsFile>,
+}
+
+impl Opened<'_> {
+    pub(super) fn contains(&self, append: &Append<'_>) -> std::io::Result<bool> {
+        let mut stored = Vec::new();
+        self.file.read_at(append.position, append.bytes.len(), &mut stored)?;
+        Ok(stored == append.bytes)
+    }
 }
 
 /// The file and the state of each segment.

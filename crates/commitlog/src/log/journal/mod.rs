@@ -13,6 +13,7 @@
 //! Locks are taken in this order: a log's `writer`, `linked`, `state`, a log's `gate`.
 
 mod checkpoint;
+mod conflict;
 mod contents;
 mod epochs;
 mod file;

@@ -36,6 +36,7 @@ pub(super) fn replay(
             result => result?,
         }
     }
+    set_aside_overwritten(vfs, &contents, now_ms - 2)?;
     let segments = contents.fold(
         |path| vfs.open(path),
         |segment, (), append, is_skipped| {
@@ -92,7 +93,7 @@ fn set_aside(vfs: &dyn Vfs, contents: &Contents, at_ms: i64) -> Result<(), LogEr
                 copy: &mut Option<Arc<dyn VfsFile>>,
                 append: Append<'_>,
                 is_skipped: bool| {
-        if !is_skipped || append.end() <= segment.file.len()? {
+        if !is_skipped || copy.is_none() && segment.contains(&append)? {
             return Ok(());
         }
         if let (None, Ok(first)) = (&copy, BatchHeader::parse(append.bytes)) {
@@ -107,6 +108,18 @@ fn set_aside(vfs: &dyn Vfs, contents: &Contents, at_ms: i64) -> Result<(), LogEr
     for (path, (_, copy)) in contents.fold(|path| vfs.open_read_only(path), keep)? {
         copy.map_or(Ok(()), |it| it.sync_data())
             .map_err(|error| LogError::io("set aside", &path, error))?;
+    }
+    Ok(())
+}
+
+/// Keeps the end of each segment in which the replay replaces other records.
+fn set_aside_overwritten(vfs: &dyn Vfs, contents: &Contents, at_ms: i64) -> Result<(), LogError> {
+    for (path, from) in contents.logs.values().filter_map(|it| Some((&it.path, it.overwritten?))) {
+        let failed = |error| LogError::io("set aside", path, error);
+        let segment = vfs.open_read_only(path).map_err(failed)?;
+        let bytes = from.position..segment.len().map_err(failed)?;
+        let dir = salvage::tail_dir(path.parent().unwrap_or(path), at_ms);
+        salvage::copy(vfs, &*segment, bytes, &log_path(&dir, from.offset))?;
     }
     Ok(())
 }
@@ -138,10 +151,8 @@ pub(crate) fn unapplied(vfs: &dyn Vfs, dir: &Path) -> Result<Unapplied, LogError
     let missing = contents.fold(
         |path| vfs.open_read_only(path),
         |segment, first: &mut Option<u64>, append, is_skipped| {
-            if first.is_none() && !is_skipped {
-                let mut stored = Vec::new();
-                segment.file.read_at(append.position, append.bytes.len(), &mut stored)?;
-                *first = (stored != append.bytes).then_some(append.position);
+            if first.is_none() && !is_skipped && !segment.contains(&append)? {
+                *first = Some(append.position);
             }
             Ok(())
         },

@@ -257,35 +257,78 @@ fn a_corrupt_frame_does_not_bring_truncated_records_back() {
     assert_eq!(contents(&log(&journal, 1)), ["later"]);
 }
 
-#[test]
-fn truncated_records_of_an_outdated_journal_are_never_read()
--> Result<(), Box<dyn std::error::Error>> {
-    for mode in [OpenMode::Clean, OpenMode::Recover] {
-        let vfs = SimVfs::new();
-        let journal = open(&vfs, LARGE);
-        let log = log(&journal, 0);
-        assert!(write(&journal, &log, "old"));
-        let path = Path::new(DIR).join(FILE_NAMES[0]);
-        let older = crate::checkpoint::read_plain(&vfs, &path)?.expect("exists");
-        log.truncate_to(0)?;
-        log.start_epoch(LeaderEpoch(2))?;
-        assert!(write(&journal, &log, "new") && write(&journal, &log, "later"));
-        log.close()?;
-        journal.empty()?;
-        drop((log, journal));
-        crate::checkpoint::write_plain_atomically(&vfs, &path, &older)?;
-        vfs.remove_file(&log_dir(0).join(crate::log::EPOCHS_FILE))?;
+/// A log whose record "old" was replaced by "new" and "later", with a journal from before that.
+fn with_outdated_journal(old: u32, new: u32) -> Result<SimVfs, Box<dyn std::error::Error>> {
+    let vfs = SimVfs::new();
+    let journal = open(&vfs, LARGE);
+    let log = log(&journal, 0);
+    log.start_epoch(LeaderEpoch(old))?;
+    assert!(write(&journal, &log, "old"));
+    let path = Path::new(DIR).join(FILE_NAMES[0]);
+    let older = crate::checkpoint::read_plain(&vfs, &path)?.expect("exists");
+    log.truncate_to(0)?;
+    log.start_epoch(LeaderEpoch(new))?;
+    assert!(write(&journal, &log, "new") && write(&journal, &log, "later"));
+    log.close()?;
+    journal.empty()?;
+    drop((log, journal));
+    crate::checkpoint::write_plain_atomically(&vfs, &path, &older)?;
+    Ok(vfs)
+}
 
-        let (log, _) = open(&vfs, LARGE).open_log(
-            &log_dir(0),
-            LogConfig::default(),
-            mode,
-            Default::default(),
-        )?;
-        assert!(matches!(log.read(0, u64::MAX, 1), Err(LogError::Corrupt { .. })), "{mode:?}");
-        assert_eq!(log.damage().len(), 1, "{mode:?}");
+/// Whether the first log's set-aside tail, dated `at_ms`, contains `value`.
+fn is_set_aside(vfs: &SimVfs, at_ms: i64, value: &str) -> bool {
+    let path = log_path(&crate::log::salvage::tail_dir(&log_dir(0), at_ms), 0);
+    let bytes = crate::checkpoint::read_plain(vfs, &path).expect("reads").expect("exists");
+    bytes.windows(value.len()).any(|it| it == value.as_bytes())
+}
+
+#[test]
+fn an_outdated_journal_does_not_overwrite_a_higher_epoch() -> Result<(), Box<dyn std::error::Error>>
+{
+    for mode in [OpenMode::Clean, OpenMode::Recover] {
+        let vfs = with_outdated_journal(1, 2)?;
+        assert_eq!(corrupt_file(&vfs), Some(log_path(&log_dir(0), 0)));
+        let journal = open(&vfs, LARGE);
+        let (log, _) =
+            journal.open_log(&log_dir(0), LogConfig::default(), mode, Default::default())?;
+        assert_eq!(contents(&log), ["new", "later"], "{mode:?}");
+        assert!(log.has_lost_tail(), "the current journal is lost: {mode:?}");
+        assert!(is_set_aside(&vfs, NOW - 1, "old"), "{mode:?}");
     }
     Ok(())
+}
+
+#[test]
+fn records_that_an_outdated_journal_overwrites_are_set_aside()
+-> Result<(), Box<dyn std::error::Error>> {
+    for mode in [OpenMode::Clean, OpenMode::Recover] {
+        let vfs = with_outdated_journal(2, 1)?;
+        let journal = open(&vfs, LARGE);
+        vfs.remove_file(&log_dir(0).join(crate::log::EPOCHS_FILE))?;
+        let (log, _) =
+            journal.open_log(&log_dir(0), LogConfig::default(), mode, Default::default())?;
+        if matches!(mode, OpenMode::Clean) {
+            assert!(matches!(log.read(0, u64::MAX, 1), Err(LogError::Corrupt { .. })));
+        } else {
+            // Recovery ends the log where its epoch decreases, so it holds one history.
+            assert_eq!((log.bounds().end, log.has_lost_tail()), (1, true));
+        }
+        assert!(log.is_suspect(), "{mode:?}");
+        assert!(["new", "later"].iter().all(|it| is_set_aside(&vfs, NOW - 2, it)), "{mode:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn the_journal_restores_an_epoch_with_a_flipped_bit() {
+    let vfs = SimVfs::new();
+    let (_journal, _killed) = with_cached_record(&vfs);
+    vfs.corrupt(&log_path(&log_dir(0), 0), 15, 0b100).expect("exists");
+    vfs.close_all();
+    let reopened = log(&open(&vfs, LARGE), 0);
+    assert_eq!(contents(&reopened), ["a", "b", "c"]);
+    assert!(!reopened.is_suspect());
 }
 
 #[test]
