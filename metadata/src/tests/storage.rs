@@ -493,6 +493,31 @@ async fn a_full_disk_is_waited_for() {
     assert!(refused.is_err(), "nobody waits when the node stops");
 }
 
+#[tokio::test]
+async fn an_entry_of_an_earlier_term_replaces_one_that_was_lost() {
+    let vfs = Arc::new(SimVfs::new());
+    let dir = Path::new("/metadata");
+    create_dir_durably(&*vfs, dir).expect("simulated");
+    let shared = Shared::new(vfs.clone());
+    let blank = |term, index| Entry::new(log_id(term, index), EntryPayload::Blank);
+    let mut log = open_log(&located(&shared, dir));
+    log.save_vote(&Vote::new(3, 1)).await.expect("saves");
+    log.blocking_append([blank(1, 0)]).await.expect("appends");
+    let (operation, path_ends_with) = (Operation::Sync, ".log".to_owned());
+    vfs.fail(FaultRule { operation, path_ends_with, skip: 0, times: 1, fault: Fault::Eio });
+    log.blocking_append([blank(3, 1)]).await.expect_err("is not synced");
+    let stopped = log.stopped();
+    drop(log);
+    stopped.wait().await;
+    vfs.crash(0);
+
+    let mut log = open_log(&located(&shared, dir));
+    log.blocking_append([blank(2, 1)]).await.expect("appends");
+    let found = log.get_log_reader().await.try_get_log_entries(..).await.expect("reads");
+    assert_eq!(found, [blank(1, 0), blank(2, 1)]);
+    log.blocking_append([blank(1, 2)]).await.expect_err("terms never decrease");
+}
+
 /// A failed fdatasync is reported, and nothing is written after it.
 #[tokio::test]
 async fn a_failed_sync_is_no_promise() {

@@ -312,6 +312,11 @@ impl LogFiles {
                 let what = format!("entry {expected} appended to a log that ends at {end}");
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, what));
             }
+            if self.log()?.last_epoch() > Some(epoch) {
+                // A term is recorded before its first entry, and stays if that entry is lost. The
+                // next leader may send an entry of an earlier term in its place.
+                self.log()?.truncate_to(end).map_err(io_error)?;
+            }
             self.log()?.append_as_leader(batches, epoch, 0).map_err(io_error)?;
             let written = encoded.drain(..count).next_back().map(|last| last.entry.log_id);
             let mut state = self.state.lock();
