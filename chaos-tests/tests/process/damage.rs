@@ -175,6 +175,47 @@ async fn files_that_are_removed_from_running_nodes_return_without_a_scrub() -> a
 }
 
 #[tokio::test]
+#[ignore = "minutes: .ci/long faults"]
+async fn a_compacted_replica_is_repaired_from_replicas_that_were_never_compacted()
+-> anyhow::Result<()> {
+    let mut fixture = Fixture::new().await?;
+    fixture.cluster.create_topic("idle", 1, &[("cleanup.policy", "compact")]).await?;
+    let client = crate::queues::client(&fixture.cluster).await?;
+    let producer = Producer::new(&client, ProducerOptions::default());
+    let values = ["a", "b", "c"].map(|it| it.repeat(300));
+    for value in &values {
+        producer.send_and_wait("idle", ProducerRecord::keyed(value.clone(), value.clone())).await?;
+    }
+    let topic = TopicId::from_wire(&fixture.cluster.describe("idle").await?.topic_id);
+    let replica = format!("partitions/{}-0", topic.context("an id")?);
+    let dir = fixture.cluster.node(1).data_dir().join(replica);
+    let segment = dir.join("00000000000000000000.log");
+
+    // The first repair seals the segment, so that only this replica compacts it.
+    fixture.stop(true, 0).await?;
+    Damage::FlipBit.apply(&RealVfs, &segment, &Files::new(), 200 << 3)?;
+    fixture.start().await?;
+    wait_until("the replica is compacted", async || {
+        ensure!(dir.join("cleaner-offset-checkpoint").exists());
+        Ok(())
+    })
+    .await?;
+
+    // Without this file, everything that was compacted counts as purged.
+    fixture.stop(true, 0).await?;
+    std::fs::remove_file(dir.join("purge-horizon"))?;
+    Damage::FlipBit.apply(&RealVfs, &segment, &Files::new(), 200 << 3)?;
+    fixture.start().await?;
+
+    let topic = fixture.cluster.describe("idle").await?;
+    fixture.stop(true, 0).await?;
+    for node in fixture.cluster.nodes() {
+        ensure!(read_replica(node, &topic, 0)?.iter().map(|it| &it.1).eq(&values));
+    }
+    Ok(())
+}
+
+#[tokio::test]
 async fn health_names_the_offset_that_skips_a_segment_without_a_copy() -> anyhow::Result<()> {
     let mut cluster = Cluster::start_patient(1).await?;
     cluster.ottla(&["topic", "create", TOPIC, "--partitions=1", "--config=segment.bytes=4096"])?;

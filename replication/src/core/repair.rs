@@ -20,6 +20,11 @@ pub(crate) enum Fit {
     LogIsStale,
 }
 
+/// Whether batches from `offset` on may have records whose tombstones the receiver has purged.
+pub(crate) fn is_stale(offset: Offset, compacted_to: Offset, receiver_horizon: Offset) -> bool {
+    receiver_horizon > offset.max(compacted_to)
+}
+
 /// `is_replacing` means that all earlier records of the log come from such a source.
 pub(crate) fn fit(
     offsets: &Range<Offset>,
@@ -28,7 +33,7 @@ pub(crate) fn fit(
     is_replacing: bool,
 ) -> Fit {
     let purged_to = source.purge_horizon.min(offsets.end);
-    if own.purge_horizon > offsets.start.max(source.compacted_to) {
+    if is_stale(offsets.start, source.compacted_to, own.purge_horizon) {
         Fit::SourceIsStale
     } else if purged_to > offsets.start.max(own.compacted_to) && !is_replacing {
         Fit::LogIsStale
@@ -44,6 +49,8 @@ pub(crate) struct Response {
     pub(crate) is_in_sync: bool,
     pub(crate) log_start: Offset,
     pub(crate) next_offset: Option<Offset>,
+    /// The replica has the batches, and can supply them once it has compacted its log further.
+    pub(crate) is_compacting: bool,
 }
 
 /// What is known after no source has supplied the first of the `missing` offsets.
@@ -101,6 +108,9 @@ pub(crate) fn without_copy(evidence: &Evidence) -> Action {
     if deleted.is_none() && evidence.is_outdated && evidence.is_contradicted {
         return Action::Wait;
     }
+    if deleted.is_none() && responses.iter().any(|it| it.is_compacting) {
+        return Action::Wait;
+    }
     if deleted.is_some() || evidence.is_outdated {
         let action = deleted.map_or(Action::KeepOutdated, Action::DeleteBefore);
         return if evidence.has_silent_witness { Action::Wait } else { action };
@@ -141,7 +151,7 @@ mod tests {
     #[test]
     fn records_are_deleted_only_on_evidence() {
         let starts =
-            |log_start, is_in_sync| vec![Response { is_in_sync, log_start, next_offset: None }];
+            |log_start, is_in_sync| vec![Response { is_in_sync, log_start, ..Default::default() }];
         assert_eq!(decide(|_| {}), Report(15));
         assert_eq!(decide(|it| it.responses = starts(12, true)), DeleteBefore(12));
         assert_eq!(decide(|it| it.responses = starts(30, true)), DeleteBefore(20));
@@ -173,6 +183,15 @@ mod tests {
         assert_eq!(decide(|it| it.min_hole_end = 17), Report(17));
         let partial = Response { next_offset: Some(11), ..Default::default() };
         assert_eq!(decide(|it| it.responses.push(partial)), Report(11));
+    }
+
+    #[test]
+    fn a_copy_that_awaits_compaction_is_not_a_loss() {
+        let compacting = || vec![Response { is_compacting: true, ..Default::default() }];
+        assert_eq!(decide(|it| it.responses = compacting()), Wait);
+        assert_eq!(decide(|it| (it.responses, it.is_outdated) = (compacting(), true)), Wait);
+        let accepted = vec![0..5, 10..12];
+        assert_eq!(decide(|it| (it.responses, it.accepted) = (compacting(), accepted)), Wait);
     }
 
     #[test]

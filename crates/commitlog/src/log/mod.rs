@@ -215,6 +215,8 @@ struct State {
     appended_bytes: u64,
     /// Everything below this offset is compacted.
     clean_to: Offset,
+    /// Compaction up to this offset was [requested](Log::request_compaction).
+    requested_to: Offset,
     /// `None` until it has been stored.
     purge_horizon: Option<Offset>,
     /// Compaction has met corrupt data.

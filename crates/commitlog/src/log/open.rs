@@ -106,6 +106,7 @@ impl Log {
             appended_bytes: 0,
             clean_to: compact::read_clean(shared.vfs(), dir, end)?,
             purge_horizon: compact::read_horizon(shared.vfs(), dir)?,
+            requested_to: 0,
             uncleanable: false,
             offline: None,
         };
@@ -177,6 +178,7 @@ impl State {
             appended_bytes: 0,
             clean_to: 0,
             purge_horizon: None,
+            requested_to: 0,
             uncleanable: false,
             offline: None,
         }

@@ -119,6 +119,7 @@ impl<'a> Copies<'a> {
         offset: Offset,
         producers: bool,
     ) -> Option<ReadReplicaResponse> {
+        let partition = self.context.partition(self.id)?;
         let request = ReadReplicaRequest {
             cluster_id: self.context.cluster_id.clone(),
             partition: wire::key(self.id),
@@ -126,6 +127,7 @@ impl<'a> Copies<'a> {
             // Usually one batch is damaged. Requests grow with the damage.
             max_bytes: self.fetched.min(FETCH_BYTES.into()) as u32,
             producers,
+            purge_horizon: partition.log()?.purge_horizon(),
         };
         let response = self.client(node).await?.read_replica(request).await;
         response

@@ -35,8 +35,8 @@ enum RepairError {
     NoCopy(Offset),
     #[error("the log changed, or the node is stopping")]
     Interrupted,
-    #[error("another replica has not responded")]
-    NoResponse,
+    #[error("waiting for another replica")]
+    Waiting,
     #[error(transparent)]
     Log(#[from] LogError),
 }
@@ -303,8 +303,8 @@ impl Job<'_> {
                 continue;
             };
             silent.retain(|node| Source::Replica(*node) != source);
-            let ReadReplicaResponse { log_start, next_offset, .. } = response;
-            evidence.responses.push(Response { is_in_sync, log_start, next_offset });
+            let ReadReplicaResponse { log_start, next_offset, is_compacting, .. } = response;
+            evidence.responses.push(Response { is_in_sync, log_start, next_offset, is_compacting });
             evidence.is_in_bucket |= source == Source::Bucket && !response.batches.is_empty();
             let is_mismatch = self.has_other_epoch(&response.batches, wanted.start);
             if self.append(repair, &wanted, response, is_in_sync).await? {
@@ -339,7 +339,7 @@ impl Job<'_> {
         let shared = Arc::clone(repair);
         evidence.min_hole_end = on_disk(move || shared.lock().min_hole_end()).await.unwrap_or(0);
         let end = match without_copy(&evidence) {
-            Action::Wait => return Err(RepairError::NoResponse),
+            Action::Wait => return Err(RepairError::Waiting),
             Action::DeleteBefore(start) => {
                 return self.delete_before(start).await.and(Err(RepairError::Interrupted));
             }
@@ -467,7 +467,7 @@ impl Job<'_> {
                     return Ok((at, state));
                 }
                 Some(_) => fallback = Err(RepairError::Interrupted),
-                None => fallback = Err(RepairError::NoResponse),
+                None => fallback = Err(RepairError::Waiting),
             }
         }
         fallback

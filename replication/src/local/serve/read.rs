@@ -1,5 +1,6 @@
 //! Reads records for a follower, or for a replica that repairs its log.
 
+use crate::core::repair::is_stale;
 use crate::flow::MAX_WHOLE_BYTES;
 use crate::local::Context;
 use crate::local::state::session::{Read, Turn};
@@ -89,7 +90,7 @@ pub(super) async fn for_repair(
         .ok_or_else(not_open)?;
     let log_start = partition.state().borrow().status().ok_or_else(not_open)?.log_start;
     let log = Arc::clone(partition.log().ok_or_else(not_open)?);
-    let ReadReplicaRequest { offset, max_bytes, producers, .. } = *request;
+    let ReadReplicaRequest { offset, max_bytes, producers, purge_horizon, .. } = *request;
     let read = blocking(move || {
         let mut response = ReadReplicaResponse::default();
         if producers {
@@ -104,6 +105,10 @@ pub(super) async fn for_repair(
                 Salvaged::HoleUntil(next) => response.next_offset = Some(next),
             }
             response.purge_horizon = log.purge_horizon();
+            // Unrequested, an idle log might never be compacted as far as the caller's.
+            response.is_compacting = !response.batches.is_empty()
+                && is_stale(offset, response.compacted_to, purge_horizon)
+                && log.request_compaction(purge_horizon);
         }
         Ok(response)
     });
