@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout, timeout_at};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 /// The topic of the jobs, for the caller to create. The group has the same name.
 pub const TOPIC: &str = "jobs";
@@ -112,45 +112,36 @@ impl Crew {
         self.ledger.lock().accepted()
     }
 
-    /// Stops the sender, and waits for the backlog for as long as it shrinks.
+    /// To be called after the last fault. Sends one more job, waits for the backlog for as long as
+    /// it shrinks, and checks the outcome of every job.
     ///
     /// # Errors
-    /// A partition makes no progress for `max_stall`.
-    pub async fn drain(&self, max_stall: Duration) -> anyhow::Result<()> {
+    /// A step makes no progress for `max_stall`, or a rule is broken.
+    pub async fn close(mut self, max_stall: Duration) -> anyhow::Result<Figures> {
         self.closes.send_replace(true);
+        while let Some(sent) =
+            timeout(max_stall, self.sender.join_next()).await.context("the last job is not sent")?
+        {
+            sent.context("the sender panicked")??;
+        }
         for partition in 0..PARTITIONS {
             let end = self.client.offset_of(TOPIC, partition, StartPosition::End).await?;
             let start = || async { self.ledger.lock().start(partition) };
             let drained = progress::wait_for(start, end, max_stall);
             drained.await.with_context(|| format!("{TOPIC}-{partition}"))?;
         }
-        Ok(())
-    }
-
-    /// To be called after the last fault: waits until one more job is sent and all are done, and
-    /// judges.
-    ///
-    /// # Errors
-    /// That does not happen in time, or a rule is broken.
-    pub async fn close(mut self, deadline: Instant) -> anyhow::Result<Figures> {
-        self.closes.send_replace(true);
-        let ended = async {
-            while let Some(ended) = self.sender.join_next().await {
-                ended.context("the sender panicked")??;
+        self.others.abort_all();
+        while let Some(ended) = self.others.join_next().await {
+            match ended {
+                Err(error) if error.is_cancelled() => {}
+                ended => ended.context("a worker panicked")??,
             }
-            self.drain(Duration::MAX).await?;
-            self.others.abort_all();
-            while let Some(ended) = self.others.join_next().await {
-                match ended {
-                    Err(error) if error.is_cancelled() => {}
-                    ended => ended.context("a worker panicked")??,
-                }
-            }
-            let all = values(&self.client, DEAD_LETTERS, 0, IsolationLevel::ReadCommitted).await?;
-            let dead = all.values().map(|number| number.parse());
-            anyhow::Ok(dead.collect::<Result<BTreeSet<u64>, _>>()?)
-        };
-        let dead = timeout_at(deadline, ended).await.context("some jobs are not done")??;
+        }
+        let letters = values(&self.client, DEAD_LETTERS, 0, IsolationLevel::ReadCommitted);
+        let letters =
+            timeout(max_stall, letters).await.context("cannot read the dead letters")??;
+        let dead: BTreeSet<u64> =
+            letters.values().map(|it| it.parse()).collect::<Result<_, _>>()?;
         let ledger = std::mem::take(&mut *self.ledger.lock());
         ledger.judge(&dead).map_err(anyhow::Error::msg)
     }

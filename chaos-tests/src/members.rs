@@ -117,19 +117,6 @@ impl Members {
         self.tasks.spawn(work);
     }
 
-    /// Waits for the backlog for as long as it shrinks.
-    pub(crate) async fn drain(&self, max_stall: Duration) -> anyhow::Result<()> {
-        self.is_draining.store(true, Relaxed);
-        for partition in self.habits.all() {
-            let TopicPartition { topic, partition: index } = &partition;
-            let end = self.client.offset_of(topic, *index, StartPosition::End).await?;
-            progress::wait_for(|| self.committed(&partition), end, max_stall)
-                .await
-                .with_context(|| partition.to_string())?;
-        }
-        Ok(())
-    }
-
     /// A member can be killed between a commit and its response. Its successor then has nothing to
     /// read or commit, so only the coordinator knows the offset.
     async fn committed(&self, partition: &TopicPartition) -> u64 {
@@ -144,14 +131,20 @@ impl Members {
         self.ledger.lock().stored(partition)
     }
 
-    /// To be called when there are no faults and no writes any more: waits until all
-    /// partitions are read and committed to their ends.
+    /// To be called after the last fault and write. Waits until all partitions are read and
+    /// committed to their ends, for as long as the backlog shrinks.
     ///
     /// # Errors
-    /// That does not happen in time, or members saw something forbidden.
-    pub(crate) async fn finish(mut self, deadline: Instant) -> anyhow::Result<Figures> {
-        let drained = timeout_at(deadline, self.drain(Duration::MAX)).await;
-        drained.context("the group has not committed everything in time")??;
+    /// A partition makes no progress for `max_stall`, or a member broke a rule.
+    pub(crate) async fn finish(mut self, max_stall: Duration) -> anyhow::Result<Figures> {
+        self.is_draining.store(true, Relaxed);
+        for partition in self.habits.all() {
+            let TopicPartition { topic, partition: index } = &partition;
+            let end = self.client.offset_of(topic, *index, StartPosition::End).await?;
+            progress::wait_for(|| self.committed(&partition), end, max_stall)
+                .await
+                .with_context(|| partition.to_string())?;
+        }
         self.stop.send_replace(true);
         while let Some(ended) = self.tasks.join_next().await {
             ended.context("a member panicked")??;

@@ -1,5 +1,5 @@
-//! Waits for a backlog on real processes. Its size and the rate at which it shrinks depend on the
-//! machine, so a fixed deadline would not prove a stall.
+//! Waits for a backlog. Its size depends on the length of the run, and the rate at which it shrinks
+//! on the commit latency, so a fixed deadline would not prove a stall.
 
 use std::time::Duration;
 use tokio::time::{Instant, sleep};

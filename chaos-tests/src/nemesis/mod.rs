@@ -421,13 +421,11 @@ impl Nemesis {
         self.look_for_the_dead()?;
         self.say.line("healthy");
         load.finish_writing().await?;
-        members.drain(HEALED_WITHIN).await.context("the group")?;
-        let figures = members.finish(Instant::now() + HEALED_WITHIN).await?;
+        let figures = members.finish(HEALED_WITHIN).await.context("the group")?;
         self.say.line(&format!("the group has read and committed everything: {figures}"));
         let figures = bank.close(Instant::now() + HEALED_WITHIN).await?;
         self.say.line(&format!("no money is lost: {figures}"));
-        crew.drain(HEALED_WITHIN).await?;
-        let figures = crew.close(Instant::now() + HEALED_WITHIN).await?;
+        let figures = crew.close(HEALED_WITHIN).await?;
         self.say.line(&format!("no job is lost: {figures}"));
         self.hand.slow_client_links(SLOW_LINK);
         let summary =

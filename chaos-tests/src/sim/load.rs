@@ -259,7 +259,7 @@ impl Load {
             }
         }
         let healed = tokio::time::Instant::now() + HEALED_WITHIN;
-        let group = async { members.finish(healed).await.context("the group") };
+        let group = async { members.finish(HEALED_WITHIN).await.context("the group") };
         let kafka = async {
             if let Some(kafka) = kafka {
                 trace::told(&kafka.finish(healed).await.context("the Kafka clients")?);
@@ -280,8 +280,7 @@ impl Load {
             trace::told(&bank.close(deadline).await.context("the bank")?.to_string());
         }
         if let Some(crew) = crew {
-            let deadline = tokio::time::Instant::now() + HEALED_WITHIN;
-            trace::told(&crew.close(deadline).await.context("the queue")?.to_string());
+            trace::told(&crew.close(HEALED_WITHIN).await.context("the queue")?.to_string());
         }
         read_back(shared, *nodes).await
     }

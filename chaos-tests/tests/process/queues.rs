@@ -77,8 +77,7 @@ async fn every_job_is_done_whichever_node_is_killed() -> anyhow::Result<()> {
         cluster.node(node).start()?;
         cluster.wait_healthy().await?;
     }
-    crew.drain(Duration::from_secs(30)).await?;
-    let figures = crew.close(Instant::now() + Duration::from_secs(30)).await?;
+    let figures = crew.close(Duration::from_secs(30)).await?;
     assert!(figures.accepted >= 6 * MEANWHILE && figures.dead > 0, "{figures}");
     Ok(())
 }
