@@ -127,7 +127,13 @@ fn completely_full_disks_are_unhealthy_but_ready_and_can_be_freed() -> anyhow::R
             for node in cluster.members() {
                 node.get("/readyz").await?;
             }
-            assert!(!fetch(&cluster, cluster.leader(topic, 0).await?, topic, 0).await?.is_empty());
+            // The leadership moves to a node with free space until the last one reports its disk.
+            wait_until("the records are readable", async || {
+                let leader = cluster.leader(topic, 0).await?;
+                assert!(!fetch(&cluster, leader, topic, 0).await?.is_empty());
+                Ok(())
+            })
+            .await?;
             cluster.ottla(&[&["topic"], remedy].concat())?;
             cluster.wait_healthy().await.with_context(|| format!("{remedy:?}"))?;
             cluster.members().try_for_each(|node| node.disk()?.free())?;
