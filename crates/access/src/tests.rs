@@ -54,6 +54,18 @@ fn nobody_may_do_anything_that_no_acl_allows() {
     assert!(access.allows(&ask("bob", Read, "public.other")));
 }
 
+/// As in Kafka, `*` is a wildcard only in a literal pattern.
+#[test]
+fn a_star_in_a_prefix_is_an_ordinary_character() {
+    let access = access([
+        acl("*", Permission::Deny, Operation::All, "*.."),
+        acl("*", Permission::Allow, Operation::All, "*"),
+    ]);
+    assert!(access.allows(&ask("alice", Operation::Write, "orders")));
+    assert!(!access.allows(&ask("alice", Operation::Write, "*orders")));
+    assert!(access.allows_any("alice", "10.0.0.1", Operation::Write, ResourceKind::Topic));
+}
+
 #[test]
 fn a_superuser_may_do_everything() {
     let mut access = access([acl("*", Permission::Deny, Operation::All, "*")]);
@@ -126,7 +138,8 @@ proptest! {
         let access = access(acls.clone());
         let any = access.allows_any("u", "i", Operation::Write, ResourceKind::Topic);
         let tried = acls.iter().flat_map(|acl| [acl.name.clone(), format!("{}c", acl.name)]);
-        let one = tried.into_iter().any(|topic| {
+        // Only an ACL for all topics matches "c".
+        let one = tried.chain(["c".to_owned()]).any(|topic| {
             let resource = Resource::topic(&topic);
             access.allows(&Ask { user: "u", host: "i", operation: Operation::Write, resource })
         });
