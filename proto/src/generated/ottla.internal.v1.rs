@@ -3085,9 +3085,6 @@ pub struct ReadReplicaRequest {
     /// Requests the producer state instead of batches.
     #[prost(bool, tag = "5")]
     pub producers: bool,
-    /// The caller's purge horizon. Below it, the caller needs batches that are compacted that far.
-    #[prost(uint64, tag = "6")]
-    pub purge_horizon: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadReplicaResponse {
@@ -3112,9 +3109,6 @@ pub struct ReadReplicaResponse {
     /// Without batches: the next offset that the replica may have.
     #[prost(uint64, optional, tag = "7")]
     pub next_offset: ::core::option::Option<u64>,
-    /// The replica will compact its log up to the caller's purge horizon. The caller should retry.
-    #[prost(bool, tag = "8")]
-    pub is_compacting: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HashRecordsRequest {

@@ -18,25 +18,32 @@ pub(crate) enum Fit {
     SourceIsStale,
     /// The batches may lack tombstones for earlier records of the log, which must be replaced too.
     LogIsStale,
+    /// The batches may lack tombstones for records that this repair has copied from another source.
+    CopyIsStale,
 }
 
-/// Whether batches from `offset` on may have records whose tombstones the receiver has purged.
-pub(crate) fn is_stale(offset: Offset, compacted_to: Offset, receiver_horizon: Offset) -> bool {
-    receiver_horizon > offset.max(compacted_to)
+/// What a repair has written so far.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Progress {
+    /// All earlier records of the log come from other copies.
+    pub(crate) is_replacing: bool,
+    /// How far the least compacted source was compacted. `None` before the first source.
+    pub(crate) compacted_to: Option<Offset>,
 }
 
-/// `is_replacing` means that all earlier records of the log come from such a source.
 pub(crate) fn fit(
     offsets: &Range<Offset>,
     own: Compaction,
     source: Compaction,
-    is_replacing: bool,
+    Progress { is_replacing, compacted_to: copied }: Progress,
 ) -> Fit {
     let purged_to = source.purge_horizon.min(offsets.end);
-    if is_stale(offsets.start, source.compacted_to, own.purge_horizon) {
+    if own.purge_horizon > offsets.start.max(source.compacted_to) {
         Fit::SourceIsStale
     } else if purged_to > offsets.start.max(own.compacted_to) && !is_replacing {
         Fit::LogIsStale
+    } else if copied.is_some_and(|copied| purged_to > offsets.start.max(copied)) {
+        Fit::CopyIsStale
     } else {
         Fit::Safe
     }
@@ -49,8 +56,6 @@ pub(crate) struct Response {
     pub(crate) is_in_sync: bool,
     pub(crate) log_start: Offset,
     pub(crate) next_offset: Option<Offset>,
-    /// The replica has the batches, and can supply them once it has compacted its log further.
-    pub(crate) is_compacting: bool,
 }
 
 /// What is known after no source has supplied the first of the `missing` offsets.
@@ -63,6 +68,8 @@ pub(crate) struct Evidence {
     pub(crate) responses: Vec<Response>,
     /// A replica that may be complete has not responded.
     pub(crate) has_silent_witness: bool,
+    /// A replica has the batches, but is compacted differently.
+    pub(crate) has_unfit_copy: bool,
     pub(crate) uploaded_to: Offset,
     /// The bucket returned the batches, but the log has no leader epochs to check them against.
     pub(crate) is_in_bucket: bool,
@@ -91,6 +98,8 @@ pub(crate) enum Action {
     /// The replica missed a deletion or an eviction.
     DeleteBefore(Offset),
     KeepOutdated,
+    /// Copy the offsets below the purge horizon too, so that the log has their tombstones again.
+    Refetch,
     /// Replace the offsets below this one by a placeholder.
     GiveUp(Offset),
     /// Only an operator may give up the offsets below this one.
@@ -108,8 +117,11 @@ pub(crate) fn without_copy(evidence: &Evidence) -> Action {
     if deleted.is_none() && evidence.is_outdated && evidence.is_contradicted {
         return Action::Wait;
     }
-    if deleted.is_none() && responses.iter().any(|it| it.is_compacting) {
-        return Action::Wait;
+    let accepted = evidence.accepted.iter().filter(|it| it.contains(&missing.start));
+    let accepted = accepted.map(|it| it.end).max();
+    if deleted.is_none() && evidence.has_unfit_copy && (accepted.is_none() || evidence.is_follower)
+    {
+        return Action::Refetch;
     }
     if deleted.is_some() || evidence.is_outdated {
         let action = deleted.map_or(Action::KeepOutdated, Action::DeleteBefore);
@@ -118,8 +130,7 @@ pub(crate) fn without_copy(evidence: &Evidence) -> Action {
     let elsewhere = responses.iter().filter_map(|it| it.next_offset);
     let later = elsewhere.chain([evidence.next_local]).filter(|at| *at > missing.start);
     let end = later.fold(missing.end, Offset::min).max(evidence.min_hole_end);
-    let accepted = evidence.accepted.iter().filter(|it| it.contains(&missing.start));
-    match accepted.map(|it| it.end).max() {
+    match accepted {
         Some(_) if evidence.is_follower => Action::Wait,
         Some(end) if end < evidence.min_hole_end => Action::Report(evidence.min_hole_end),
         Some(end) => Action::GiveUp(end.min(missing.end)),
@@ -142,6 +153,8 @@ mod tests {
     use super::Action::*;
     use super::*;
 
+    const FIRST: Progress = Progress { is_replacing: false, compacted_to: None };
+
     fn decide(change: impl FnOnce(&mut Evidence)) -> Action {
         let mut evidence = Evidence { missing: 10..20, next_local: 15, ..Default::default() };
         change(&mut evidence);
@@ -151,7 +164,7 @@ mod tests {
     #[test]
     fn records_are_deleted_only_on_evidence() {
         let starts =
-            |log_start, is_in_sync| vec![Response { is_in_sync, log_start, ..Default::default() }];
+            |log_start, is_in_sync| vec![Response { is_in_sync, log_start, next_offset: None }];
         assert_eq!(decide(|_| {}), Report(15));
         assert_eq!(decide(|it| it.responses = starts(12, true)), DeleteBefore(12));
         assert_eq!(decide(|it| it.responses = starts(30, true)), DeleteBefore(20));
@@ -186,12 +199,19 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_that_awaits_compaction_is_not_a_loss() {
-        let compacting = || vec![Response { is_compacting: true, ..Default::default() }];
-        assert_eq!(decide(|it| it.responses = compacting()), Wait);
-        assert_eq!(decide(|it| (it.responses, it.is_outdated) = (compacting(), true)), Wait);
-        let accepted = vec![0..5, 10..12];
-        assert_eq!(decide(|it| (it.responses, it.accepted) = (compacting(), accepted)), Wait);
+    fn a_copy_that_is_compacted_differently_is_not_a_loss() {
+        let unfit = |change: fn(&mut Evidence)| {
+            decide(|it| {
+                it.has_unfit_copy = true;
+                change(it);
+            })
+        };
+        assert_eq!(unfit(|_| {}), Refetch);
+        assert_eq!(unfit(|it| it.is_outdated = true), Refetch);
+        assert_eq!(unfit(|it| (it.uploaded_to, it.is_in_bucket) = (20, true)), DeleteBefore(20));
+        // A loss can be accepted while the other replica is down.
+        assert_eq!(unfit(|it| it.accepted.push(10..12)), GiveUp(12));
+        assert_eq!(unfit(|it| (it.accepted, it.is_follower) = (vec![0..5, 10..12], true)), Refetch);
     }
 
     #[test]
@@ -204,12 +224,16 @@ mod tests {
     #[test]
     fn batches_do_not_cross_a_purge() {
         let at = |compacted_to, purge_horizon| Compaction { compacted_to, purge_horizon };
-        assert_eq!(fit(&(10..20), at(50, 40), at(40, 0), false), Fit::Safe);
-        assert_eq!(fit(&(10..20), at(50, 40), at(39, 0), false), Fit::SourceIsStale);
-        assert_eq!(fit(&(10..20), at(50, 10), at(0, 0), false), Fit::Safe);
-        assert_eq!(fit(&(10..20), at(20, 0), at(50, 40), false), Fit::Safe);
-        assert_eq!(fit(&(10..20), at(19, 0), at(50, 40), false), Fit::LogIsStale);
-        assert_eq!(fit(&(10..20), at(0, 0), at(50, 40), true), Fit::Safe);
-        assert_eq!(fit(&(10..20), at(0, 0), at(50, 10), false), Fit::Safe);
+        let replacing = |compacted_to| Progress { is_replacing: true, compacted_to };
+        assert_eq!(fit(&(10..20), at(50, 40), at(40, 0), FIRST), Fit::Safe);
+        assert_eq!(fit(&(10..20), at(50, 40), at(39, 0), FIRST), Fit::SourceIsStale);
+        assert_eq!(fit(&(10..20), at(50, 10), at(0, 0), FIRST), Fit::Safe);
+        assert_eq!(fit(&(10..20), at(20, 0), at(50, 40), FIRST), Fit::Safe);
+        assert_eq!(fit(&(10..20), at(19, 0), at(50, 40), FIRST), Fit::LogIsStale);
+        assert_eq!(fit(&(10..20), at(0, 0), at(50, 40), replacing(None)), Fit::Safe);
+        assert_eq!(fit(&(10..20), at(0, 0), at(50, 10), FIRST), Fit::Safe);
+        assert_eq!(fit(&(10..20), at(0, 0), at(50, 40), replacing(Some(20))), Fit::Safe);
+        assert_eq!(fit(&(10..20), at(0, 0), at(50, 40), replacing(Some(19))), Fit::CopyIsStale);
+        assert_eq!(fit(&(10..20), at(0, 0), at(50, 10), replacing(Some(0))), Fit::Safe);
     }
 }

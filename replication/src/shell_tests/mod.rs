@@ -12,6 +12,7 @@ mod moves;
 mod nearby;
 mod old_records;
 mod producers;
+mod purged;
 mod requests;
 mod room;
 mod stale;

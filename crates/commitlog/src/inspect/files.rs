@@ -1,6 +1,6 @@
 //! The kinds of files in a log's directory, by name.
 
-use crate::log::swap_range;
+use crate::log::SwapName;
 use ottla_proto::Offset;
 use std::collections::BTreeMap;
 
@@ -104,7 +104,7 @@ pub(super) fn segments(names: &[String]) -> BTreeMap<Offset, &String> {
         }
     }
     for name in names {
-        if let Some((base, end)) = swap_range(name) {
+        if let Some(SwapName { base, end, .. }) = SwapName::parse(name) {
             segments.retain(|other, _| !(base..end).contains(other));
             segments.insert(base, name);
         }

@@ -75,7 +75,7 @@ mod tests;
 
 pub use crate::config::MAX_OFFSET;
 pub use append::{AppendMode, MAX_APPEND_BYTES, detach};
-pub(crate) use compact::{CLEANER_FILE, HORIZON_FILE, SIZES_FILE, swap_range};
+pub(crate) use compact::{CLEANER_FILE, HORIZON_FILE, SIZES_FILE, SwapName};
 pub use compact::{Cleaner, Compacted, CompactionEnd, DEFAULT_KEY_MAP_BYTES, Dirtiness, Repair};
 pub(crate) use evidence::{PRODUCERS_LOST_FILE, SUSPECT_FILE, TAIL_LOST_FILE};
 pub use held::Held;
@@ -215,8 +215,6 @@ struct State {
     appended_bytes: u64,
     /// Everything below this offset is compacted.
     clean_to: Offset,
-    /// Compaction up to this offset was [requested](Log::request_compaction).
-    requested_to: Offset,
     /// `None` until it has been stored.
     purge_horizon: Option<Offset>,
     /// Compaction has met corrupt data.

@@ -106,7 +106,6 @@ impl Log {
             appended_bytes: 0,
             clean_to: compact::read_clean(shared.vfs(), dir, end)?,
             purge_horizon: compact::read_horizon(shared.vfs(), dir)?,
-            requested_to: 0,
             uncleanable: false,
             offline: None,
         };
@@ -178,7 +177,6 @@ impl State {
             appended_bytes: 0,
             clean_to: 0,
             purge_horizon: None,
-            requested_to: 0,
             uncleanable: false,
             offline: None,
         }

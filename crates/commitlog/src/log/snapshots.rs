@@ -48,7 +48,7 @@ const VERSION_WITH_EPOCH: u8 = 2;
 
 /// The contents of a snapshot file.
 pub(crate) struct Snapshot {
-    producers: Producers,
+    pub(super) producers: Producers,
     last_epoch: Option<LeaderEpoch>,
 }
 

@@ -26,7 +26,7 @@ const CHANNEL: ChannelOptions = ChannelOptions::new(Duration::from_secs(2))
     .keep_alive(Duration::from_secs(2), Duration::from_secs(5))
     .bulk();
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Source {
     Replica(NodeId),
     Bucket,
@@ -119,7 +119,6 @@ impl<'a> Copies<'a> {
         offset: Offset,
         producers: bool,
     ) -> Option<ReadReplicaResponse> {
-        let partition = self.context.partition(self.id)?;
         let request = ReadReplicaRequest {
             cluster_id: self.context.cluster_id.clone(),
             partition: wire::key(self.id),
@@ -127,7 +126,6 @@ impl<'a> Copies<'a> {
             // Usually one batch is damaged. Requests grow with the damage.
             max_bytes: self.fetched.min(FETCH_BYTES.into()) as u32,
             producers,
-            purge_horizon: partition.log()?.purge_horizon(),
         };
         let response = self.client(node).await?.read_replica(request).await;
         response

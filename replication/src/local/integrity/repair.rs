@@ -2,15 +2,17 @@
 //!
 //! The replica keeps its role meanwhile. Reads of the damaged batches fail with a retriable error.
 
+mod producers;
+mod refetch;
+
 use super::copies::{Copies, Source};
 use crate::core::Event;
 use crate::core::repair::{
-    Action, Compaction, Evidence, Fit, Response, fit, may_start_at, without_copy,
+    Action, Compaction, Evidence, Fit, Progress, Response, fit, without_copy,
 };
 use crate::local::Context;
 use crate::local::maintenance::pause;
 use crate::local::state::partition::{Message, Partition};
-use bytes::Bytes;
 use ottla_commitlog::format::batch_headers;
 use ottla_commitlog::{Log, LogError, Repair, Salvaged};
 use ottla_host::blocking;
@@ -35,8 +37,10 @@ enum RepairError {
     NoCopy(Offset),
     #[error("the log changed, or the node is stopping")]
     Interrupted,
-    #[error("waiting for another replica")]
-    Waiting,
+    #[error("another replica has not responded")]
+    NoResponse,
+    #[error("the replicas that have offset {offset} are compacted differently")]
+    UnfitCopy { offset: Offset, sources: Vec<Source> },
     #[error(transparent)]
     Log(#[from] LogError),
 }
@@ -77,6 +81,8 @@ pub(super) async fn run(context: &Context) {
                 log,
                 copies: Copies::new(context, partition.id),
                 holes: Vec::new(),
+                excluded: Vec::new(),
+                compacted_to: None,
                 has_given_up: false,
                 blocks_truncation: false,
             };
@@ -95,6 +101,9 @@ pub(super) async fn run(context: &Context) {
             if !holes.is_empty() {
                 context.leaderless.notify_one();
             }
+            // A refetch can find the holes of a later segment too.
+            holes.sort_by_key(|hole| hole.start);
+            holes.dedup();
             holes.truncate(MAX_HOLES);
             *partition.holes.lock() = holes;
             if log.has_lost_producers()
@@ -147,6 +156,15 @@ async fn on_disk<T: Send + 'static>(
     Ok(blocking(work).await.map_err(|_| RepairError::Interrupted)??)
 }
 
+/// What a repair has taken from a response.
+#[derive(PartialEq, Eq)]
+enum Appended {
+    Batches,
+    Nothing,
+    /// The batches could revive deleted or aborted records.
+    Unfit,
+}
+
 /// One repair.
 struct Job<'a> {
     context: &'a Context,
@@ -155,6 +173,10 @@ struct Job<'a> {
     copies: Copies<'a>,
     /// The offsets that no source had. The segment is not replaced while there are any.
     holes: Vec<Range<Offset>>,
+    /// The holes that were accepted when the current rewrite started.
+    excluded: Vec<Range<Offset>>,
+    /// See [`Progress::compacted_to`].
+    compacted_to: Option<Offset>,
     /// Whether offsets were left out whose loss an operator has accepted.
     has_given_up: bool,
     /// Whether a truncation has failed because of the damage.
@@ -259,19 +281,50 @@ impl Job<'_> {
     }
 
     async fn repair(&mut self, offset: Offset) -> Result<(), RepairError> {
+        match self.rewrite(offset).await {
+            Err(RepairError::UnfitCopy { offset: missing, sources }) => {
+                let is_repaired = self.refetch(missing, &sources).await?;
+                if is_repaired { Ok(()) } else { self.rewrite(offset).await }
+            }
+            result => result,
+        }
+    }
+
+    /// Replaces the segment that contains `offset`.
+    async fn rewrite(&mut self, offset: Offset) -> Result<(), RepairError> {
+        let repair = self.start(offset).await?;
+        self.copy_until(&repair, Offset::MAX).await?;
+        self.finish(repair).await
+    }
+
+    async fn start(&mut self, offset: Offset) -> Result<Arc<Mutex<Repair>>, RepairError> {
         let log = Arc::clone(self.log);
-        let repair = Arc::new(Mutex::new(on_disk(move || log.start_repair(offset)).await?));
-        let (accepted, offsets) = (self.accepted(), repair.lock().remaining().unwrap_or_default());
+        let mut repair = on_disk(move || log.start_repair(offset)).await?;
+        let offsets = repair.remaining().unwrap_or_default();
+        (self.excluded, self.compacted_to) = (self.accepted(), None);
         self.has_given_up =
-            accepted.iter().any(|it| it.start < offsets.end && offsets.start < it.end);
-        repair.lock().exclude(accepted.clone());
+            self.excluded.iter().any(|it| it.start < offsets.end && offsets.start < it.end);
+        repair.exclude(self.excluded.clone());
+        Ok(Arc::new(Mutex::new(repair)))
+    }
+
+    /// Copies the log's own batches, and only the unreadable ones from other sources.
+    async fn copy_until(
+        &mut self,
+        repair: &Arc<Mutex<Repair>>,
+        end: Offset,
+    ) -> Result<(), RepairError> {
         while !self.context.stop.is_cancelled() {
-            let Some(wanted) = repair.lock().remaining() else { break };
-            let shared = Arc::clone(&repair);
+            let Some(wanted) = repair.lock().remaining().filter(|it| it.start < end) else { break };
+            let shared = Arc::clone(repair);
             if on_disk(move || shared.lock().copy_local()).await? == 0 {
-                self.copy_remote(&repair, wanted, &accepted).await?;
+                self.copy_remote(repair, wanted).await?;
             }
         }
+        Ok(())
+    }
+
+    async fn finish(&self, repair: Arc<Mutex<Repair>>) -> Result<(), RepairError> {
         if let Some(hole) = self.holes.first() {
             return Err(RepairError::NoCopy(hole.start));
         }
@@ -284,17 +337,17 @@ impl Job<'_> {
         &mut self,
         repair: &Arc<Mutex<Repair>>,
         wanted: Range<Offset>,
-        accepted: &[Range<Offset>],
     ) -> Result<(), RepairError> {
         let mut evidence = Evidence {
             missing: wanted.clone(),
             uploaded_to: self.uploaded_to(),
             is_outdated: repair.lock().is_outdated(),
-            accepted: accepted.to_vec(),
+            accepted: self.excluded.clone(),
             is_follower: self.partition.leading().is_none(),
             ..Default::default()
         };
         let mut silent = self.witnesses();
+        let mut unfit = Vec::new();
         let state = self.context.image().partitions.get(&self.partition.id).cloned();
         let leader = state.as_ref().and_then(|it| it.leader).map(Source::Replica);
         for source in search_order(self.copies.sources(), leader, self.blocks_truncation) {
@@ -303,12 +356,16 @@ impl Job<'_> {
                 continue;
             };
             silent.retain(|node| Source::Replica(*node) != source);
-            let ReadReplicaResponse { log_start, next_offset, is_compacting, .. } = response;
-            evidence.responses.push(Response { is_in_sync, log_start, next_offset, is_compacting });
+            let ReadReplicaResponse { log_start, next_offset, .. } = response;
+            evidence.responses.push(Response { is_in_sync, log_start, next_offset });
             evidence.is_in_bucket |= source == Source::Bucket && !response.batches.is_empty();
             let is_mismatch = self.has_other_epoch(&response.batches, wanted.start);
-            if self.append(repair, &wanted, response, is_in_sync).await? {
-                return Ok(());
+            let is_own_history = is_in_sync || !is_mismatch;
+            let horizon = self.log.purge_horizon();
+            match self.append(repair, &wanted, (source, response), is_in_sync, horizon).await? {
+                Appended::Batches => return Ok(()),
+                Appended::Unfit if is_own_history && source != Source::Bucket => unfit.push(source),
+                Appended::Unfit | Appended::Nothing => {}
             }
             if let Some(state) = &state
                 && is_mismatch
@@ -331,6 +388,7 @@ impl Job<'_> {
             return Ok(());
         }
         evidence.has_silent_witness = !silent.is_empty();
+        evidence.has_unfit_copy = !unfit.is_empty();
         let log = Arc::clone(self.log);
         evidence.next_local = match on_disk(move || log.salvage(wanted.start, 1)).await {
             Ok(Salvaged::HoleUntil(next)) => next,
@@ -339,13 +397,19 @@ impl Job<'_> {
         let shared = Arc::clone(repair);
         evidence.min_hole_end = on_disk(move || shared.lock().min_hole_end()).await.unwrap_or(0);
         let end = match without_copy(&evidence) {
-            Action::Wait => return Err(RepairError::Waiting),
+            Action::Wait => return Err(RepairError::NoResponse),
             Action::DeleteBefore(start) => {
                 return self.delete_before(start).await.and(Err(RepairError::Interrupted));
             }
             Action::KeepOutdated => {
                 repair.lock().accept_outdated();
                 return Ok(());
+            }
+            Action::Refetch => {
+                return Err(match self.holes.first() {
+                    Some(hole) => RepairError::NoCopy(hole.start),
+                    None => RepairError::UnfitCopy { offset: wanted.start, sources: unfit },
+                });
             }
             Action::GiveUp(end) => end,
             // The rewrite continues only to find the other holes, which the operator must see too.
@@ -372,24 +436,25 @@ impl Job<'_> {
         })
     }
 
-    /// Returns whether the response had usable batches.
+    /// `own_horizon` is the purge horizon of the log's batches that will follow these.
     async fn append(
-        &self,
+        &mut self,
         repair: &Arc<Mutex<Repair>>,
         wanted: &Range<Offset>,
-        response: ReadReplicaResponse,
+        (source, response): (Source, ReadReplicaResponse),
         is_in_sync: bool,
-    ) -> Result<bool, RepairError> {
+        own_horizon: Offset,
+    ) -> Result<Appended, RepairError> {
         let ReadReplicaResponse { batches, compacted_to, purge_horizon, .. } = response;
         let Some((last, _)) = batch_headers(&batches).map_while(Result::ok).last() else {
-            return Ok(false);
+            return Ok(Appended::Nothing);
         };
         let (log, offsets) = (self.log, wanted.start..wanted.end.min(last.next_offset()));
-        let own =
-            Compaction { compacted_to: log.compacted_to(), purge_horizon: log.purge_horizon() };
+        let own = Compaction { compacted_to: log.compacted_to(), purge_horizon: own_horizon };
         let is_replacing = repair.lock().replaces_prefix();
-        match fit(&offsets, own, Compaction { compacted_to, purge_horizon }, is_replacing) {
-            Fit::SourceIsStale => return Ok(false),
+        let progress = Progress { is_replacing, compacted_to: self.compacted_to };
+        match fit(&offsets, own, Compaction { compacted_to, purge_horizon }, progress) {
+            Fit::SourceIsStale | Fit::CopyIsStale => return Ok(Appended::Unfit),
             Fit::LogIsStale => {
                 log.mark_outdated(wanted.end);
                 return Err(RepairError::Interrupted);
@@ -400,7 +465,14 @@ impl Job<'_> {
             Fit::Safe => {}
         }
         let repair = Arc::clone(repair);
-        Ok(on_disk(move || repair.lock().append(&batches, is_in_sync)).await? > 0)
+        if on_disk(move || repair.lock().append(&batches, is_in_sync)).await? == 0 {
+            return Ok(Appended::Nothing);
+        }
+        // The bucket does not report its compaction, and readers get its batches in any case.
+        if source != Source::Bucket {
+            self.compacted_to = self.compacted_to.into_iter().chain([compacted_to]).min();
+        }
+        Ok(Appended::Batches)
     }
 
     /// The holes that an operator has accepted since their offsets were last written.
@@ -431,46 +503,6 @@ impl Job<'_> {
         on_disk(move || log.delete_before(start)).await?;
         self.partition.send(Message::StartRaised);
         Ok(())
-    }
-
-    async fn repair_producers(mut self) -> Result<(), RepairError> {
-        let (start, state) = self.fetch_producers().await?;
-        let is_copied = !state.is_empty();
-        self.delete_before(start).await?;
-        let (log, stop) = (Arc::clone(self.log), self.context.stop.clone());
-        let repair = move || {
-            log.repair_producers(start, &state, &|| stop.is_cancelled()).inspect_err(|error| {
-                log.note_corruption(error);
-            })
-        };
-        on_disk(repair).await?.then_some(()).ok_or(RepairError::Interrupted)?;
-        tracing::warn!(
-            partition = self.context.name(self.partition.id),
-            "rebuilt the producer state"
-        );
-        self.context.integrity.lock().repairs += u64::from(is_copied);
-        Ok(())
-    }
-
-    /// An offset from which the log can start, and the producer state there. The state is empty if no
-    /// other replica has it either.
-    async fn fetch_producers(&mut self) -> Result<(Offset, Bytes), RepairError> {
-        let start = self.log.bounds().start;
-        // If the other replica has evicted more records, this one can too.
-        let (uploaded_to, committed) =
-            (self.uploaded_to(), self.partition.committed().unwrap_or(0));
-        let mut fallback = Ok((start, Bytes::new()));
-        for node in self.witnesses() {
-            match self.copies.producers(node, start).await {
-                Some((_, state)) if state.is_empty() => {}
-                Some((at, state)) if may_start_at(at, start, uploaded_to, committed) => {
-                    return Ok((at, state));
-                }
-                Some(_) => fallback = Err(RepairError::Interrupted),
-                None => fallback = Err(RepairError::Waiting),
-            }
-        }
-        fallback
     }
 
     /// The other replicas that must respond before this one concludes that no better copy exists.

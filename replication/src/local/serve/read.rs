@@ -1,6 +1,5 @@
 //! Reads records for a follower, or for a replica that repairs its log.
 
-use crate::core::repair::is_stale;
 use crate::flow::MAX_WHOLE_BYTES;
 use crate::local::Context;
 use crate::local::state::session::{Read, Turn};
@@ -90,25 +89,22 @@ pub(super) async fn for_repair(
         .ok_or_else(not_open)?;
     let log_start = partition.state().borrow().status().ok_or_else(not_open)?.log_start;
     let log = Arc::clone(partition.log().ok_or_else(not_open)?);
-    let ReadReplicaRequest { offset, max_bytes, producers, purge_horizon, .. } = *request;
+    let ReadReplicaRequest { offset, max_bytes, producers, .. } = *request;
     let read = blocking(move || {
         let mut response = ReadReplicaResponse::default();
         if producers {
             let (at, state) = log.producers_at(offset)?;
             (response.producers_offset, response.producers) = (at, state.into());
         } else {
-            // In this order, both hold even if a compaction ends during the read.
-            response.compacted_to = log.compacted_to();
+            let (compacted_to, purge_horizon) = (log.compacted_to(), log.purge_horizon());
             let read = log.read(offset, Offset::MAX, max_bytes as usize).map(Salvaged::Batches);
             match read.or_else(|_| log.salvage(offset, max_bytes as usize))? {
                 Salvaged::Batches(batches) => response.batches = batches,
                 Salvaged::HoleUntil(next) => response.next_offset = Some(next),
             }
-            response.purge_horizon = log.purge_horizon();
-            // Unrequested, an idle log might never be compacted as far as the caller's.
-            response.is_compacting = !response.batches.is_empty()
-                && is_stale(offset, response.compacted_to, purge_horizon)
-                && log.request_compaction(purge_horizon);
+            // Both hold even if a compaction or a repair has ended during the read.
+            response.compacted_to = compacted_to.min(log.compacted_to());
+            response.purge_horizon = purge_horizon.max(log.purge_horizon());
         }
         Ok(response)
     });

@@ -20,6 +20,12 @@ pub(in crate::log) fn read(vfs: &dyn Vfs, dir: &Path) -> Result<Option<Offset>, 
     }
 }
 
+pub(super) fn write(vfs: &dyn Vfs, dir: &Path, horizon: Offset) -> Result<(), LogError> {
+    let path = dir.join(HORIZON_FILE);
+    checkpoint::write_atomically(vfs, &path, horizon.to_string().as_bytes())
+        .map_err(|error| LogError::io("write", &path, error))
+}
+
 impl Log {
     /// The offset below which tombstones and markers may be missing. Without its file, that is
     /// everything that was compacted. It exceeds the log end while a new replica copies its leader.
@@ -56,9 +62,8 @@ impl Log {
     /// The caller holds `shape`.
     pub(super) fn store_horizon(&self, horizon: Offset) -> Result<(), LogError> {
         if self.config().tracks_purges && self.state.read().purge_horizon != Some(horizon) {
-            let path = self.dir.join(HORIZON_FILE);
-            checkpoint::write_atomically(self.vfs(), &path, horizon.to_string().as_bytes())
-                .map_err(|error| self.offline_unless_full(LogError::io("write", &path, error)))?;
+            write(self.vfs(), &self.dir, horizon)
+                .map_err(|error| self.offline_unless_full(error))?;
             self.state.write().purge_horizon = Some(horizon);
         }
         Ok(())

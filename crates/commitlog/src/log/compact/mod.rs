@@ -49,8 +49,8 @@ pub use keymap::{Cleaner, DEFAULT_KEY_MAP_BYTES};
 pub use range::Dirtiness;
 pub use repair::Repair;
 pub(crate) use sizes::SIZES_FILE;
+pub(crate) use swap::SwapName;
 pub(in crate::log) use swap::settle;
-pub(crate) use swap::swap_range;
 pub(in crate::log) use thin::Thinned;
 
 use crate::log::Log;
@@ -253,7 +253,7 @@ impl Log {
             }
             Ok(new) => {
                 let (after, removed) = (new.slot.size, new.removed);
-                self.swap(range.generation, old, end, new)
+                self.swap(range.generation, old, end, new, None)
                     .map(|swapped| (swapped, after, removed))
                     .map_err(Stop::Failed)
             }

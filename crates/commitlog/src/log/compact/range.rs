@@ -13,8 +13,7 @@ pub struct Dirtiness {
     pub dirty_bytes: u64,
     /// `dirty_bytes` as a share of both, in thousandths.
     pub ratio_permille: u16,
-    /// A dirty record is past `max.compaction.lag.ms`, or its compaction was requested. The ratio
-    /// does not matter then.
+    /// `max.compaction.lag.ms` has passed for a dirty record: the ratio does not matter.
     pub overdue: bool,
     /// [`Log::compact`] should be called now.
     pub due: bool,
@@ -56,11 +55,11 @@ impl Log {
                 found.clean_bytes += slot.size;
             } else {
                 found.dirty_bytes += slot.size;
-                found.overdue |= self.is_overdue(slot, &config, now_ms)?;
+                found.overdue |= overdue(slot, &config, now_ms)?;
             }
         }
         let active = self.state.read().active().clone();
-        let waits = self.is_overdue(&active, &config, now_ms)?;
+        let waits = overdue(&active, &config, now_ms)?;
         found.overdue |= waits;
         let all = found.clean_bytes + found.dirty_bytes;
         found.ratio_permille =
@@ -69,19 +68,6 @@ impl Log {
             && (found.overdue || found.ratio_permille >= config.min_dirty_permille);
         found.due = !self.state.read().uncleanable && (enough || waits);
         Ok(found)
-    }
-
-    /// Makes compaction up to `to` due, even within the active segment and below the dirty ratio.
-    /// Returns false if the log cannot be compacted that far.
-    pub fn request_compaction(&self, to: Offset) -> bool {
-        let is_intact = self.damage().is_empty() && !self.has_lost_producers();
-        let can_compact = is_intact && self.config().cleanup.compact;
-        let mut state = self.state.write();
-        let is_possible = can_compact && !state.uncleanable && to <= state.end;
-        if is_possible {
-            state.requested_to = state.requested_to.max(to);
-        }
-        is_possible
     }
 
     /// The finished segments that may be compacted now: below `up_to`, below every open
@@ -124,7 +110,7 @@ impl Log {
     pub(super) fn roll_if_overdue(&self, config: &LogConfig, now_ms: i64) -> Result<(), LogError> {
         let _writer = self.writer.lock();
         let active = self.state.read().active().clone();
-        if self.is_overdue(&active, config, now_ms)? {
+        if overdue(&active, config, now_ms)? {
             self.roll()?;
         }
         Ok(())
@@ -140,22 +126,14 @@ impl Log {
         let newest = segment.largest_timestamp(self.vfs(), slot.size, interval)?;
         Ok(newest.is_some_and(|newest| newest > now_ms.saturating_sub_unsigned(lag)))
     }
+}
 
-    fn is_overdue(&self, slot: &Slot, config: &LogConfig, now_ms: i64) -> Result<bool, LogError> {
-        {
-            let state = self.state.read();
-            // After a truncation, the requested offset can be beyond the log end.
-            let pending = state.clean_to.max(slot.segment.base) + 1..=state.end;
-            if pending.contains(&state.requested_to) {
-                return Ok(true);
-            }
-        }
-        let Some(lag) = config.max_compaction_lag_ms else {
-            return Ok(false);
-        };
-        let first = slot.segment.first_timestamp(slot.size)?;
-        Ok(first.is_some_and(|first| first >= 0 && first < now_ms.saturating_sub_unsigned(lag)))
-    }
+fn overdue(slot: &Slot, config: &LogConfig, now_ms: i64) -> Result<bool, LogError> {
+    let Some(lag) = config.max_compaction_lag_ms else {
+        return Ok(false);
+    };
+    let first = slot.segment.first_timestamp(slot.size)?;
+    Ok(first.is_some_and(|first| first >= 0 && first < now_ms.saturating_sub_unsigned(lag)))
 }
 
 /// Groups of neighbouring segments that fit into one, so that small remainders are merged, as

@@ -40,6 +40,8 @@ pub struct Repair {
     /// The base offsets of the first and the last batch that overruled the log's leader epochs.
     overruling: Option<RangeInclusive<Offset>>,
     purged_to: Offset,
+    /// The offsets for which none of the log's own batches remain, although they may be intact.
+    refetched: Option<Range<Offset>>,
     /// The offsets whose loss is accepted.
     holes: Vec<Range<Offset>>,
 }
@@ -86,6 +88,7 @@ impl Log {
             split_offset,
             overruling: None,
             purged_to: 0,
+            refetched: None,
             holes: Vec::new(),
         })
     }
@@ -211,6 +214,14 @@ impl Repair {
         self.purged_to = self.purged_to.max(horizon);
     }
 
+    /// Notes that all batches since `from` came from other copies. If they reach the log's purge
+    /// horizon, they restore the tombstones and markers that it has purged, and the horizon falls to
+    /// `from`. Otherwise the repair cannot finish.
+    pub fn lower_purge_horizon(&mut self, from: Offset) {
+        // A repair that stops early discards the rest of the segment too.
+        self.refetched = Some(from..self.remaining().map_or(self.remaining.end, |it| it.start));
+    }
+
     /// Appends as many of `batches` as are valid and continue the segment, and returns their size.
     /// An offset and a leader epoch identify a record, so any replica can be the source. One that
     /// `is_authoritative` overrules this log's leader epochs.
@@ -272,10 +283,12 @@ impl Repair {
         let (log, segment, end) = (&self.log, &self.new.segment, self.remaining.start);
         let (vfs, base) = (log.vfs(), segment.base);
         segment.file.sync_data().map_err(|error| LogError::io("fdatasync", &self.path, error))?;
-        self.replay(&mut |aborted| segment.aborted.lock().note(aborted))?;
+        let producers = self.replay(&mut |aborted| segment.aborted.lock().note(aborted))?;
         // Later snapshots and indexes may describe the batches that were replaced.
         let has_hole = self.holes.iter().any(|hole| hole.start < end && base < hole.end);
-        if has_hole && log.state.read().producers.has_seen_transactions() {
+        if (has_hole && log.state.read().producers.has_seen_transactions())
+            || self.opens_unknown_transaction(&producers)
+        {
             log.lose_producers();
         }
 
@@ -295,7 +308,8 @@ impl Repair {
             removed: 0,
             purged_to: self.purged_to.min(end),
         };
-        if !log.swap(self.generation, std::slice::from_ref(&self.old), end, new)? {
+        let old = std::slice::from_ref(&self.old);
+        if !log.swap(self.generation, old, end, new, self.refetched.clone())? {
             return remove_unfinished(vfs, &cleaned).map(|()| false);
         }
         log.damage.lock().remove(&base);
@@ -305,6 +319,22 @@ impl Repair {
             log.rebuild_epochs(overruling).inspect_err(|error| log.record_damage(base, error))?;
         }
         Ok(true)
+    }
+
+    /// Whether a transaction continues in the next segment, which has no record of it. That happens
+    /// if the log was copied after its compaction. The abort marker would then hide nothing.
+    fn opens_unknown_transaction(&self, producers: &Producers) -> bool {
+        let mut opened = producers.active();
+        opened.retain(|it| it.open_since >= Some(self.new.segment.base));
+        if opened.is_empty() {
+            return false;
+        }
+        let next = snapshots::read(self.log.vfs(), &self.log.dir, self.remaining.end);
+        let known = next.map(|it| it.producers.active()).unwrap_or_default();
+        opened.iter().any(|it| {
+            let same = known.binary_search_by_key(&it.id, |known| known.id).ok();
+            !same.and_then(|at| known[at].open_since).is_some_and(|at| Some(at) <= it.open_since)
+        })
     }
 
     /// Returns the producer state after the batches that were appended so far.

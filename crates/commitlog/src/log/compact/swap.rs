@@ -3,12 +3,14 @@
 //!
 //! 1. `BASE.log.cleaned` is written and synced. It does not count.
 //! 2. It is renamed to `BASE-END.swap`, and the directory is synced. From here on it counts
-//!    for everything from BASE to below END.
+//!    for everything from BASE to below END. If it lowers the purge horizon, the name is
+//!    `BASE-END-HORIZON.swap`, because neither horizon is true of both versions.
 //! 3. The old segments are removed, the new indexes are written, and the directory is synced.
 //! 4. It is renamed to `BASE.log`, and the directory is synced.
 //!
 //! A start continues after the last step that it finds done.
 
+use super::horizon;
 use super::rewrite::Rewritten;
 use crate::LogError;
 use crate::log::compact::files::{CLEANED, cleaned_path, remove_unfinished};
@@ -16,33 +18,48 @@ use crate::log::segment::{base_of, log_path, remove_files, remove_indexes};
 use crate::log::{Log, Slot};
 use crate::vfs::Vfs;
 use ottla_proto::Offset;
-
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 const SWAP: &str = ".swap";
 
-/// `00000000000000000042-00000000000000000077.swap`
-fn swap_path(dir: &Path, base: Offset, end: Offset) -> PathBuf {
-    dir.join(format!("{base:020}-{end:020}{SWAP}"))
+/// The name of a swap file, such as `00000000000000000042-00000000000000000077.swap`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SwapName {
+    pub(crate) base: Offset,
+    pub(crate) end: Offset,
+    horizon: Option<Offset>,
 }
 
-/// The offsets that a swap file of this name replaces.
-pub(crate) fn swap_range(name: &str) -> Option<(Offset, Offset)> {
-    let (base, end) = name.strip_suffix(SWAP)?.split_once('-')?;
-    let number = |digits: &str| base_of(&format!("{digits}.log"), "log");
-    Some((number(base)?, number(end)?))
+impl SwapName {
+    pub(crate) fn parse(name: &str) -> Option<Self> {
+        let numbers =
+            name.strip_suffix(SWAP)?.split('-').map(|it| base_of(&format!("{it}.log"), "log"));
+        match numbers.collect::<Option<Vec<_>>>()?[..] {
+            [base, end] => Some(Self { base, end, horizon: None }),
+            [base, end, horizon] => Some(Self { base, end, horizon: Some(horizon) }),
+            _ => None,
+        }
+    }
+
+    fn path(self, dir: &Path) -> PathBuf {
+        let Self { base, end, horizon } = self;
+        let horizon = horizon.map(|it| format!("-{it:020}")).unwrap_or_default();
+        dir.join(format!("{base:020}-{end:020}{horizon}{SWAP}"))
+    }
 }
 
 impl Log {
     /// Replaces `old`, neighbours that end at `end`, by `new`. Returns false and does nothing
     /// if they have changed since `generation`. Appends and reads go on; changes that remove
-    /// segments wait.
+    /// segments wait. `refetched` are offsets for which `new` has none of this log's batches.
     pub(super) fn swap(
         &self,
         generation: u64,
         old: &[Slot],
         end: Offset,
         new: Rewritten,
+        refetched: Option<Range<Offset>>,
     ) -> Result<bool, LogError> {
         let _shape = self.shape.lock();
         let base = old[0].segment.base;
@@ -53,24 +70,39 @@ impl Log {
                 return Ok(false);
             }
         }
-        self.store_horizon(self.purge_horizon().max(new.purged_to))?;
+        let own = self.purge_horizon();
+        // This log may have purged the tombstones of refetched records meanwhile.
+        if refetched.as_ref().is_some_and(|it| it.end < own) {
+            return Ok(false);
+        }
+        self.store_horizon(own.max(new.purged_to))?;
         self.forget_sizes()?;
-        let swap = swap_path(&self.dir, base, end);
+        let lowered = refetched.map(|it| it.start.max(new.purged_to)).filter(|it| *it < own);
+        let swap = SwapName { base, end, horizon: lowered }.path(&self.dir);
         (self.vfs().rename(&cleaned_path(&self.dir, base), &swap))
             .map_err(|error| self.offline_unless_full(LogError::io("rename", &swap, error)))?;
         self.sync_dir()?;
+        if let Some(Err(error)) = lowered.map(|it| horizon::write(self.vfs(), &self.dir, it)) {
+            // Nothing has been replaced yet, so a full disk only cancels the swap.
+            let is_cancelled = matches!(error, LogError::DiskFull { .. })
+                && horizon::read(self.vfs(), &self.dir).is_ok_and(|it| it == Some(own))
+                && remove_unfinished(self.vfs(), &swap).is_ok()
+                && self.sync_dir().is_ok();
+            return Err(if is_cancelled { error } else { self.offline(error) });
+        }
+        self.tail.forget_below(end);
         let segment = std::sync::Arc::clone(&new.slot.segment);
         {
             let mut state = self.state.write();
             let at = place_of(&state.slots, old).expect("nobody else changes finished segments");
             state.slots_mut().splice(at..at + old.len(), [new.slot]);
+            state.purge_horizon = lowered.or(state.purge_horizon);
         }
         // A reader of the old segments must neither use the new files nor overwrite them.
         for slot in old {
             slot.segment.retire();
             slot.segment.aborted.lock().detach(self.vfs());
         }
-        self.tail.forget_below(end);
         let replaced: Vec<Offset> = old.iter().map(|slot| slot.segment.base).collect();
         let write_indexes = || {
             segment.finish_index(self.vfs());
@@ -129,12 +161,13 @@ fn sync_dir(vfs: &dyn Vfs, dir: &Path) -> Result<(), LogError> {
 /// the directory.
 pub(in crate::log) fn settle(vfs: &dyn Vfs, dir: &Path) -> Result<(), LogError> {
     let names = vfs.list(dir).map_err(|error| LogError::io("list", dir, error))?;
-    let swaps: Vec<(Offset, Offset)> = names.iter().filter_map(|name| swap_range(name)).collect();
+    let swaps: Vec<SwapName> = names.iter().filter_map(|name| SwapName::parse(name)).collect();
     if !swaps.is_empty() {
         // The rename may not be durable yet, and nothing may be removed before it is.
         sync_dir(vfs, dir)?;
     }
-    for (base, end) in swaps {
+    for swap @ SwapName { base, end, horizon: lowered } in swaps {
+        lowered.map_or(Ok(()), |lowered| horizon::write(vfs, dir, lowered))?;
         // Any file of a segment counts: a crash may have left only an index.
         let replaced: Vec<Offset> = names
             .iter()
@@ -142,7 +175,7 @@ pub(in crate::log) fn settle(vfs: &dyn Vfs, dir: &Path) -> Result<(), LogError> 
             .filter(|found| (base..end).contains(found))
             .collect();
         tracing::info!(dir = %dir.display(), base, end, "finishing an interrupted compaction");
-        replace(vfs, dir, &swap_path(dir, base, end), base, &replaced, || Ok(()))?;
+        replace(vfs, dir, &swap.path(dir), base, &replaced, || Ok(()))?;
     }
     for name in names.iter().filter(|name| name.ends_with(CLEANED)) {
         remove_unfinished(vfs, &dir.join(name))?;
@@ -156,11 +189,16 @@ mod tests {
 
     #[test]
     fn names_say_what_is_replaced() {
-        let name = "00000000000000000042-00000000000000000077.swap";
-        assert_eq!(swap_path(Path::new("/d"), 42, 77), Path::new("/d").join(name));
-        assert_eq!(swap_range(name), Some((42, 77)));
+        for (name, horizon) in [
+            ("00000000000000000042-00000000000000000077.swap", None),
+            ("00000000000000000042-00000000000000000077-00000000000000000050.swap", Some(50)),
+        ] {
+            let swap = SwapName { base: 42, end: 77, horizon };
+            assert_eq!(swap.path(Path::new("/d")), Path::new("/d").join(name));
+            assert_eq!(SwapName::parse(name), Some(swap));
+        }
         for other in ["00000000000000000042.swap", "42-77.swap", "00000000000000000042.log"] {
-            assert_eq!(swap_range(other), None, "{other}");
+            assert_eq!(SwapName::parse(other), None, "{other}");
         }
     }
 }

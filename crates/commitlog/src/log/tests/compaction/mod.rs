@@ -6,6 +6,7 @@ mod indexes;
 pub(super) mod producers;
 mod property;
 mod races;
+mod refetch;
 mod rules;
 mod spill;
 

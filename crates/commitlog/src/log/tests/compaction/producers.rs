@@ -10,7 +10,7 @@ pub(in crate::log::tests) fn of(producer: i64, sequence: i32, transactional: boo
     BatchOptions { producer, transactional, ..BatchOptions::default() }
 }
 
-fn send(log: &Log, pairs: &[Pair<'_>], options: &BatchOptions) -> Placement {
+pub(super) fn send(log: &Log, pairs: &[Pair<'_>], options: &BatchOptions) -> Placement {
     let batch = keyed_as(pairs, NOW, options);
     log.append_as_leader(vec![batch], LeaderEpoch(1), NOW).expect("appends").placed[0]
 }

@@ -263,34 +263,6 @@ fn compressed_batches_keep_their_codec_and_untouched_ones_their_bytes() {
 }
 
 #[test]
-fn a_requested_compaction_is_due_once() {
-    let vfs = SimVfs::new();
-    let config = LogConfig { min_dirty_permille: 999, ..compacted() };
-    let (log, _) = open(&vfs, config, OpenMode::Recover);
-    let is_due = || log.dirty(NOW, u64::MAX).expect("reads").due;
-    put(&log, &[("a", Some("x"))]);
-    put(&log, &[("a", None)]);
-    assert!(!log.request_compaction(3) && !is_due());
-    // Within the active segment.
-    assert!(log.request_compaction(2) && is_due());
-    assert_eq!(clean_at(&log, NOW).clean_to, 2);
-    assert_eq!(pairs(&found(&log)), [(1, "a", None)]);
-    put(&log, &[("b", Some("y"))]);
-    finish(&log);
-    assert!(!is_due());
-    // Below the dirty ratio.
-    assert!(log.request_compaction(3) && is_due());
-    assert_eq!(clean_at(&log, NOW).clean_to, 3);
-    assert!(log.request_compaction(3) && !is_due());
-
-    log.configure(LogConfig::default());
-    assert!(!log.request_compaction(3));
-    log.configure(config);
-    log.mark_outdated(1);
-    assert!(!log.request_compaction(3));
-}
-
-#[test]
 fn lags_and_ratios_say_when() {
     let vfs = SimVfs::new();
     let config = LogConfig {
