@@ -333,7 +333,7 @@ impl Repair {
         let known = next.map(|it| it.producers.active()).unwrap_or_default();
         opened.iter().any(|it| {
             let same = known.binary_search_by_key(&it.id, |known| known.id).ok();
-            !same.and_then(|at| known[at].open_since).is_some_and(|at| Some(at) <= it.open_since)
+            same.and_then(|at| known[at].open_since).is_none_or(|at| Some(at) > it.open_since)
         })
     }
 
