@@ -2,27 +2,32 @@
 
 use crate::kafka_calls::{call, connect, produce};
 use anyhow::ensure;
-use ottla_chaos::process::{Cluster, KAFKA_LISTEN, wait_until};
+use ottla_chaos::process::{Cluster, KAFKA_LISTEN, ottla, wait_until};
 use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::*;
 
 /// Node 1 leads `all`, which needs three replicas, and `alone`, which has one.
 async fn cluster() -> anyhow::Result<Cluster> {
     let cluster = Cluster::start_patient_with(3, KAFKA_LISTEN).await?;
-    for (name, broker_ids) in [("all", vec![1, 2, 3]), ("alone", vec![1])] {
-        let value = Some(broker_ids.len().to_string());
-        let topic = CreatableTopic {
-            name: name.to_owned(),
-            num_partitions: -1,
-            replication_factor: -1,
-            assignments: vec![ReplicaAssignment { partition_index: 0, broker_ids }],
-            configs: vec![TopicConfig { name: "min.insync.replicas".to_owned(), value }],
-        };
-        let create = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
-        call((&cluster, &[1]), 7, &create, |created| created.topics[0].error_code).await?;
-        assert_eq!(end_offset(&cluster, name).await?, 0);
-    }
+    create(&cluster, "all", vec![1, 2, 3]).await?;
+    create(&cluster, "alone", vec![1]).await?;
     Ok(cluster)
+}
+
+/// Creates a topic and waits until it has a leader.
+async fn create(cluster: &Cluster, name: &str, broker_ids: Vec<i32>) -> anyhow::Result<()> {
+    let value = Some(broker_ids.len().to_string());
+    let topic = CreatableTopic {
+        name: name.to_owned(),
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments: vec![ReplicaAssignment { partition_index: 0, broker_ids }],
+        configs: vec![TopicConfig { name: "min.insync.replicas".to_owned(), value }],
+    };
+    let create = CreateTopicsRequest { topics: vec![topic], ..Default::default() };
+    call((cluster, &[1]), 7, &create, |created| created.topics[0].error_code).await?;
+    assert_eq!(end_offset(cluster, name).await?, 0);
+    Ok(())
 }
 
 fn list_end(topic: &str) -> ListOffsetsRequest {
@@ -33,7 +38,7 @@ fn list_end(topic: &str) -> ListOffsetsRequest {
 
 async fn end_offset(cluster: &Cluster, topic: &str) -> anyhow::Result<i64> {
     let code = |listed: &ListOffsetsResponse| listed.topics[0].partitions[0].error_code;
-    let (listed, _) = call((cluster, &[1]), 7, &list_end(topic), code).await?;
+    let (listed, _) = call((cluster, &[1, 2]), 7, &list_end(topic), code).await?;
     Ok(listed.topics[0].partitions[0].offset)
 }
 
@@ -82,8 +87,35 @@ async fn no_batch_overtakes_one_that_is_about_to_be_rejected() -> anyhow::Result
     let frames = requests.iter().map(|request| ottla_kafka::encode_request(7, 11, request));
     let mut client = connect(&cluster, 1).await?;
     client.send_bytes(&frames.flatten().collect::<Vec<u8>>()).await?;
-    for expected in [ErrorCode::NotEnoughReplicas, ErrorCode::OutOfOrderSequenceNumber] {
+    for expected in [ErrorCode::NotEnoughReplicas, ErrorCode::NotLeaderOrFollower] {
         assert_eq!(outcome(&client.answer::<ProduceRequest>(11).await?), (expected, -1));
     }
+    Ok(())
+}
+
+/// The new partition does not know the producer, and the connection still remembers the rejection.
+/// `OUT_OF_ORDER_SEQUENCE_NUMBER` would be fatal for librdkafka.
+#[tokio::test]
+async fn an_old_rejection_does_not_block_a_recreated_topic() -> anyhow::Result<()> {
+    let cluster = cluster().await?;
+    let mut client = connect(&cluster, 1).await?;
+    let mut send = async |sequence| {
+        anyhow::Ok(outcome(&client.ask(11, &produce("moved", 0, sequence)?).await?))
+    };
+    create(&cluster, "moved", vec![2]).await?;
+    assert_eq!(send(0).await?, (ErrorCode::NotLeaderOrFollower, -1));
+    for sequence in 0..2 {
+        let code = |response: &ProduceResponse| outcome(response).0;
+        let (response, _) =
+            call((&cluster, &[2]), 11, &produce("moved", 0, sequence)?, code).await?;
+        assert_eq!(outcome(&response), (ErrorCode::None, sequence.into()));
+    }
+    ottla(&cluster.bootstrap(), &["topic", "delete", "moved", "--now"])?;
+    create(&cluster, "moved", vec![1]).await?;
+    for sequence in [2, 3] {
+        assert_eq!(send(sequence).await?, (ErrorCode::NotLeaderOrFollower, -1));
+    }
+    assert_eq!(send(2).await?, (ErrorCode::None, 0));
+    assert_eq!(send(3).await?, (ErrorCode::None, 1));
     Ok(())
 }

@@ -3,7 +3,11 @@
 //! Clients pipeline batches, and a partition accepts any sequence from an unknown producer. So it
 //! must not accept the batch after one that it has rejected, or may still reject. Each batch
 //! therefore names the first one on its connection that is not acknowledged. A partition that knows
-//! the producer ignores that: it may have received the batch from another leader since.
+//! the producer ignores that.
+//!
+//! That first batch may have been written through another leader, and the partition may have been
+//! recreated or have forgotten the producer since. So a batch that waits fails with a retriable
+//! error. Clients retry in order, so the batch that they resend first has no predecessor.
 
 use ottla_proto::v1::ErrorReason as R;
 use std::collections::HashMap;
@@ -19,50 +23,47 @@ pub(super) struct BatchId {
     pub(super) sequence: i32,
 }
 
-struct First {
+/// The batches that have arrived with ascending sequences.
+struct Pipeline {
     epoch: i16,
-    sequence: i32,
-    is_rejected: bool,
+    first: i32,
+    last: i32,
 }
 
-/// The first unacknowledged batch of each producer and partition.
+/// The unacknowledged batches of each producer and partition.
 #[derive(Default)]
-pub(super) struct Unacknowledged(HashMap<(i64, String, i32), First>);
+pub(super) struct Unacknowledged(HashMap<(i64, String, i32), Pipeline>);
 
 impl Unacknowledged {
     /// Records a batch as in flight. Returns the sequence that it may have to wait for.
     pub(super) fn start(&mut self, batch: &BatchId) -> Option<i32> {
-        let first = self.0.get(&batch.stream).filter(|first| first.epoch == batch.epoch);
-        let sequence = first.map(|first| first.sequence);
-        if sequence.is_none() {
-            self.insert(batch, false);
+        let BatchId { epoch, sequence, .. } = *batch;
+        if let Some(pipeline) = self.0.get_mut(&batch.stream)
+            && pipeline.epoch == epoch
+            && pipeline.last < sequence
+        {
+            pipeline.last = sequence;
+            return Some(pipeline.first);
         }
-        sequence
-    }
-
-    pub(super) fn finish(&mut self, batch: &BatchId, error: Option<R>) {
-        let first = self.0.get(&batch.stream).filter(|first| first.epoch == batch.epoch);
-        let is_rejected = first.is_some_and(|first| first.is_rejected);
-        match error {
-            // A batch that its transaction rejects is never resent, so none may wait for it.
-            None | Some(R::InvalidTransactionState) => drop(self.0.remove(&batch.stream)),
-            // The partition validates the next batch itself, or is waiting for the first.
-            Some(R::OutOfOrderSequence | R::InvalidProducerEpoch) => {
-                if !is_rejected && first.is_some_and(|first| first.sequence == batch.sequence) {
-                    self.0.remove(&batch.stream);
-                }
-            }
-            Some(_) if is_rejected => {}
-            Some(_) => self.insert(batch, true),
-        }
-    }
-
-    fn insert(&mut self, batch: &BatchId, is_rejected: bool) {
         if self.0.len() >= MAX_ENTRIES {
             self.0.clear();
         }
-        let first = First { epoch: batch.epoch, sequence: batch.sequence, is_rejected };
-        self.0.insert(batch.stream.clone(), first);
+        self.0.insert(batch.stream.clone(), Pipeline { epoch, first: sequence, last: sequence });
+        None
+    }
+
+    pub(super) fn finish(&mut self, batch: &BatchId, error: Option<R>) {
+        // Either the partition knows the producer, or the batch is never resent.
+        let is_final = matches!(
+            error,
+            None | Some(
+                R::OutOfOrderSequence | R::InvalidProducerEpoch | R::InvalidTransactionState
+            )
+        );
+        let is_last = |it: &Pipeline| (it.epoch, it.last) == (batch.epoch, batch.sequence);
+        if is_final && self.0.get(&batch.stream).is_some_and(is_last) {
+            self.0.remove(&batch.stream);
+        }
     }
 }
 
@@ -80,22 +81,37 @@ mod tests {
         assert_eq!(open.start(&batch(0, 0)), None);
         assert_eq!(open.start(&batch(0, 5)), Some(0));
         open.finish(&batch(0, 0), Some(R::NotEnoughReplicas));
-        open.finish(&batch(0, 5), Some(R::OutOfOrderSequence));
+        open.finish(&batch(0, 5), Some(R::LeaderNotAvailable));
         assert_eq!(open.start(&batch(0, 9)), Some(0));
         open.finish(&batch(0, 9), Some(R::NotLeader));
-        assert_eq!(open.start(&batch(0, 0)), Some(0));
+        assert_eq!(open.start(&batch(0, 0)), None);
+        assert_eq!(open.start(&batch(0, 5)), Some(0));
         open.finish(&batch(0, 0), None);
-        assert_eq!(open.start(&batch(0, 5)), None);
+        open.finish(&batch(0, 5), None);
+        assert!(open.0.is_empty());
+    }
+
+    #[test]
+    fn a_retry_does_not_wait_for_a_batch_that_was_written_elsewhere() {
+        let mut open = Unacknowledged::default();
+        assert_eq!(open.start(&batch(0, 0)), None);
+        open.finish(&batch(0, 0), Some(R::NotLeader));
+        for sequence in [90, 95] {
+            assert_eq!(open.start(&batch(0, sequence)), Some(0));
+            open.finish(&batch(0, sequence), Some(R::LeaderNotAvailable));
+        }
+        assert_eq!(open.start(&batch(0, 90)), None);
+        assert_eq!(open.start(&batch(0, 95)), Some(90));
     }
 
     #[test]
     fn no_batch_waits_for_one_that_is_never_resent() {
-        let mut open = Unacknowledged::default();
         for reason in [R::InvalidTransactionState, R::InvalidProducerEpoch, R::OutOfOrderSequence] {
-            assert_eq!(open.start(&batch(0, 0)), None, "{reason:?}");
+            let mut open = Unacknowledged::default();
+            open.start(&batch(0, 0));
             open.finish(&batch(0, 0), Some(reason));
+            assert_eq!(open.start(&batch(0, 5)), None, "{reason:?}");
+            assert_eq!(open.start(&batch(1, 9)), None, "another epoch");
         }
-        assert_eq!(open.start(&batch(0, 0)), None);
-        assert_eq!(open.start(&batch(1, 0)), None, "another epoch");
     }
 }

@@ -116,8 +116,8 @@ impl<'a> Admission<'a> {
                 conflict.map_or(Placement::At(batch.header().base_offset), Placement::Refused)
             );
         };
-        if let Some(expected) = batch.waits_for()
-            && let Some(refusal) = self.judge.too_early(&step, expected)
+        if let Some(first) = batch.waits_for()
+            && let Some(refusal) = self.judge.too_early(&step, first)
         {
             return Ok(Placement::Refused(refusal));
         }

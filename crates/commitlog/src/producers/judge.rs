@@ -19,6 +19,10 @@ pub enum ProducerRefusal {
         /// The batch's sequence; -1 for none.
         got: i32,
     },
+    /// The log does not know the producer, and the client may still resend an earlier batch.
+    /// Retriable, because another leader may have accepted that batch.
+    #[error("sequence {got} from producer {producer_id} must wait for sequence {first}")]
+    TooEarly { producer_id: i64, first: i32, got: i32 },
     /// A newer producer with the same id has replaced this one.
     #[error("epoch {got} of producer {producer_id} is behind its epoch {current}")]
     InvalidProducerEpoch {
@@ -126,14 +130,14 @@ impl<'a> Judge<'a> {
         producer.is_some_and(|producer| !producer.is_idle())
     }
 
-    /// Whether `step` comes before one that must come first. Of a known producer
-    /// [`judge`](Self::judge) knows better what follows.
-    pub(crate) fn too_early(&self, step: &Step, expected: i32) -> Option<ProducerRefusal> {
+    /// Rejects `step` if it would overtake the batch with the sequence `first`. For a known
+    /// producer, [`judge`](Self::judge) checks the order.
+    pub(crate) fn too_early(&self, step: &Step, first: i32) -> Option<ProducerRefusal> {
         let producer_id = step.producer;
         let is_known =
             self.changed.contains_key(&producer_id) || self.known.known.contains_key(&producer_id);
-        let (got, _) = step.sequences.filter(|(got, _)| !is_known && *got > expected)?;
-        Some(ProducerRefusal::OutOfOrderSequence { producer_id, expected, got })
+        let (got, _) = step.sequences.filter(|(got, _)| !is_known && *got > first)?;
+        Some(ProducerRefusal::TooEarly { producer_id, first, got })
     }
 
     /// For an unknown producer any sequence is accepted (KIP-360).

@@ -177,6 +177,7 @@ fn producer_error(refusal: ProducerRefusal, name: &str) -> ApiError {
         ProducerRefusal::OutOfOrderSequence { expected, got, .. } => {
             of(R::OutOfOrderSequence).with("expected", expected).with("got", got)
         }
+        ProducerRefusal::TooEarly { .. } => of(R::LeaderNotAvailable),
         ProducerRefusal::InvalidProducerEpoch { current, got, .. } => {
             of(R::InvalidProducerEpoch).with("current", current).with("got", got)
         }
