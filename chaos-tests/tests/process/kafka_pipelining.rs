@@ -87,7 +87,7 @@ async fn no_batch_overtakes_one_that_is_about_to_be_rejected() -> anyhow::Result
     let frames = requests.iter().map(|request| ottla_kafka::encode_request(7, 11, request));
     let mut client = connect(&cluster, 1).await?;
     client.send_bytes(&frames.flatten().collect::<Vec<u8>>()).await?;
-    for expected in [ErrorCode::NotEnoughReplicas, ErrorCode::NotLeaderOrFollower] {
+    for expected in [ErrorCode::NotEnoughReplicas, ErrorCode::LeaderNotAvailable] {
         assert_eq!(outcome(&client.answer::<ProduceRequest>(11).await?), (expected, -1));
     }
     Ok(())
@@ -113,7 +113,7 @@ async fn an_old_rejection_does_not_block_a_recreated_topic() -> anyhow::Result<(
     ottla(&cluster.bootstrap(), &["topic", "delete", "moved", "--now"])?;
     create(&cluster, "moved", vec![1]).await?;
     for sequence in [2, 3] {
-        assert_eq!(send(sequence).await?, (ErrorCode::NotLeaderOrFollower, -1));
+        assert_eq!(send(sequence).await?, (ErrorCode::LeaderNotAvailable, -1));
     }
     assert_eq!(send(2).await?, (ErrorCode::None, 0));
     assert_eq!(send(3).await?, (ErrorCode::None, 1));

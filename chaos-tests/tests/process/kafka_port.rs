@@ -92,7 +92,7 @@ async fn no_batch_overtakes_one_that_was_refused() -> anyhow::Result<()> {
         codes,
         [
             refused(ErrorCode::CorruptMessage),
-            refused(ErrorCode::NotLeaderOrFollower),
+            refused(ErrorCode::LeaderNotAvailable),
             (ErrorCode::None, 0),
             (ErrorCode::None, 1),
             // Sent again, it is where it was.
