@@ -217,6 +217,30 @@ async fn a_late_end_on_an_open_connection_is_rejected() -> anyhow::Result<()> {
 }
 
 #[tokio::test]
+async fn a_late_init_on_an_open_connection_fences_nobody() -> anyhow::Result<()> {
+    let cluster = Cluster::start_with(1, KAFKA_LISTEN).await?;
+    cluster.create_topic(TOPIC, 1, &[]).await?;
+    let mut producer = Producer { cluster, nodes: vec![1], id: -1, epoch: -1, sequence: 0 };
+    // The first `stale` is older than the coordinator, and the second only than the producer.
+    for value in ["new id", "known id"] {
+        let mut stale = connect(&producer.cluster, 1).await?;
+        producer.init(600_000).await?;
+        let late = stale.ask(4, &init_request(600_000)).await?;
+        assert_eq!(late.error_code, ErrorCode::CoordinatorNotAvailable);
+        producer.send(value).await?;
+        assert_eq!(producer.end(3, true).await?, ErrorCode::None);
+    }
+    let mut successor = connect(&producer.cluster, 1).await?;
+    producer.send("aborted").await?;
+    let first = successor.ask(4, &init_request(600_000)).await?;
+    assert_eq!(first.error_code, ErrorCode::CoordinatorNotAvailable);
+    assert_eq!(successor.ask(4, &init_request(600_000)).await?.error_code, ErrorCode::None);
+    assert_eq!(producer.end(3, true).await?, ErrorCode::ProducerFenced);
+    assert_eq!(producer.committed().await?, ["new id", "known id"]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn a_late_offset_commit_on_an_open_connection_is_rejected() -> anyhow::Result<()> {
     let producer = Producer::start(1).await?;
     let mut stale = connect(&producer.cluster, 1).await?;

@@ -1,9 +1,10 @@
-//! Rejects requests that a producer has abandoned, if it keeps its epoch across transactions.
+//! Rejects requests that a producer has abandoned, where no epoch reveals this: the producer has
+//! none yet, or keeps it across transactions.
 //!
-//! Nothing in such a request identifies its transaction. But a client that times out closes its
-//! connection and retries on a new one, so an abandoned request arrives on a connection that is
-//! older than the producer's latest, or older than this coordinator. The first request on such a
-//! connection is rejected with a retriable error. Only a client that is still there repeats it.
+//! A client that times out closes its connection and retries on a new one, so an abandoned request
+//! arrives on a connection that is older than the producer's latest, or older than this
+//! coordinator. The first request on such a connection is rejected with a retriable error. Only a
+//! client that is still there repeats it.
 
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason;
@@ -48,7 +49,12 @@ impl ConnectionFence {
         connection: Option<Instant>,
         now: Instant,
     ) -> Result<(), StaleConnection> {
-        let Some(connection) = connection else { return Ok(()) };
+        let is_current = connection.is_none_or(|it| self.record(producer_id, it, now));
+        if is_current { Ok(()) } else { Err(StaleConnection) }
+    }
+
+    /// Records that a producer uses a connection. Returns whether it cannot have left it.
+    pub(crate) fn record(&mut self, producer_id: i64, connection: Instant, now: Instant) -> bool {
         if self.producers.len() >= MAX_PRODUCERS && !self.producers.contains_key(&producer_id) {
             *self = Self::since(now);
         }
@@ -58,7 +64,7 @@ impl ConnectionFence {
             connection > newest || known.is_some_and(|known| known.last_used == connection);
         let connections = Connections { last_used: connection, newest: newest.max(connection) };
         self.producers.insert(producer_id, connections);
-        if is_current { Ok(()) } else { Err(StaleConnection) }
+        is_current
     }
 }
 

@@ -5,7 +5,9 @@ use crate::auth::Permission;
 use crate::operation::{Call, Operation};
 use ottla_access::Operation::Write;
 use ottla_coordinator::Coordinator as _;
-use ottla_coordinator::transaction::{self, End, EndRequest, Init, Producer, TransactionalId};
+use ottla_coordinator::transaction::{
+    self, End, EndRequest, Init, InitRequest, Producer, TransactionalId,
+};
 use ottla_proto::internal::v1 as internal;
 use ottla_proto::v1::{self, ErrorReason};
 use ottla_proto::{ApiError, PartitionId};
@@ -34,8 +36,12 @@ pub struct InitTransactions {
 impl Operation for InitTransactions {
     type Response = Producer;
 
-    async fn execute(self, Call { broker, deadline, .. }: Call<'_>) -> Result<Producer, ApiError> {
+    async fn execute(self, call: Call<'_>) -> Result<Producer, ApiError> {
+        let Call { broker, context, deadline, .. } = call;
         let (Self { id, init, routing }, transactions) = (self, &broker.transactions);
+        let needs_fence = routing == Routing::Local && init.expected.is_none();
+        let init =
+            InitRequest { init, connected_at: context.connected_at().filter(|_| needs_fence) };
         match routing {
             Routing::Forward => transactions.fence(&id, init, deadline).await,
             Routing::Local => transactions.router.route(routing, &id, init, deadline).await,

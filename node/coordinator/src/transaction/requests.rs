@@ -1,9 +1,17 @@
-//! The requests about a transactional id, besides the core's `Init`.
+//! The requests about a transactional id.
 
-use super::core::{End, Producer};
+use super::core::{End, Init, Producer};
 use ottla_proto::{LeaderEpoch, PartitionId};
 use std::collections::BTreeSet;
 use tokio::time::Instant;
+
+/// Starts a producer, and fences the previous one.
+#[derive(Clone, Copy, Debug)]
+pub struct InitRequest {
+    pub init: Init,
+    /// When this node accepted the connection, if the request has no epoch and was not forwarded.
+    pub connected_at: Option<Instant>,
+}
 
 /// Adds partitions to the producer's transaction. The first ones start it.
 #[derive(Clone, Debug)]

@@ -5,12 +5,12 @@
 //! while a backup has paused commits.
 
 use super::core::{
-    Init, Initialized, Prepared, Producer, Record, State, Transaction, TransactionError,
+    Initialized, Prepared, Producer, Record, State, Transaction, TransactionError,
     TransactionOptions, TransactionalId, Transactions,
 };
 use super::markers::{MarkerTasks, MarkerWriter};
 use super::open::{Open, ShardOpen};
-use super::requests::{Abort, AddPartitions, Added, Describe, EndRequest};
+use super::requests::{Abort, AddPartitions, Added, Describe, EndRequest, InitRequest};
 use crate::connection_fence::ConnectionFence;
 use crate::records::UnreadableRecord;
 use crate::runtime::{Envelope, LeaderLog, Mailbox, Reload, Reply, Shard, WriteBatch};
@@ -251,13 +251,21 @@ impl TransactionShard {
     pub(super) fn init(
         &mut self,
         batch: &mut WriteBatch,
-        init: &Attempt<Init>,
+        attempt: &Attempt<InitRequest>,
     ) -> Result<Producer> {
+        let (InitRequest { init, connected_at }, now) = (attempt.request, Instant::now());
         let (result, record) =
-            match self.transactions.init(&init.id, init.request, init.fresh_id, self.now_ms())? {
+            match self.transactions.init(&attempt.id, init, attempt.fresh_id, self.now_ms())? {
                 Initialized::As(producer, record) => (Ok(producer), record),
                 Initialized::After(aborted) => (Err(TransactionError::Concurrent), Some(aborted)),
             };
+        // A retry can overtake its first attempt, for example while both wait for a producer id.
+        if let Some(current) = self.transactions.get(&attempt.id) {
+            self.connections.check(current.producer.id, connected_at, now)?;
+        }
+        if let (Ok(producer), Some(connection)) = (&result, connected_at) {
+            self.connections.record(producer.id, connection, now);
+        }
         self.apply(batch, record);
         result
     }

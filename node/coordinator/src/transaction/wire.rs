@@ -4,7 +4,7 @@ use super::coordinator::TransactionCoordinator;
 use super::core::wire::{producer, read_epoch, read_producer, read_transaction, value};
 use super::core::{End, Init, Producer, Transaction};
 use super::markers::Marker;
-use super::requests::{Abort, AddPartitions, Added, Describe, EndRequest};
+use super::requests::{Abort, AddPartitions, Added, Describe, EndRequest, InitRequest};
 use super::shard::TransactionShard as Shard;
 use crate::records::{UnreadableRecord, lists, partitions};
 use crate::request::{Coordinator, Request, answered_by, executed_by, malformed};
@@ -34,6 +34,7 @@ impl Coordinator for TransactionCoordinator {
             Kind::Init(wire::InitTransactions { timeout_ms, expected }) => {
                 let expected = expected.map(|expected| read_producer(Some(expected)));
                 let init = Init { timeout_ms, expected: expected.transpose().map_err(malformed)? };
+                let init = InitRequest { init, connected_at: None };
                 Some(Answer::Producer(producer(init.execute(self, id, deadline).await?)))
             }
             Kind::Add(add) | Kind::Check(add) => {
@@ -63,11 +64,11 @@ fn request(id: &str, kind: Kind) -> wire::CoordinateRequest {
     wire::CoordinateRequest { transactional_id: id.to_owned(), request: Some(kind) }
 }
 
-impl Request for Init {
+impl Request for InitRequest {
     executed_by!(TransactionCoordinator::call(Shard::init) -> Producer);
 
     fn encode(self, id: &str, _: Instant) -> wire::CoordinateRequest {
-        let (timeout_ms, expected) = (self.timeout_ms, self.expected.map(producer));
+        let (timeout_ms, expected) = (self.init.timeout_ms, self.init.expected.map(producer));
         request(id, Kind::Init(wire::InitTransactions { timeout_ms, expected }))
     }
 
