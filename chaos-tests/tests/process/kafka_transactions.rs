@@ -234,6 +234,7 @@ async fn a_late_init_on_an_open_connection_fences_nobody() -> anyhow::Result<()>
     producer.send("aborted").await?;
     let first = successor.ask(4, &init_request(600_000)).await?;
     assert_eq!(first.error_code, ErrorCode::CoordinatorNotAvailable);
+    producer.send("the predecessor is busy").await?;
     assert_eq!(successor.ask(4, &init_request(600_000)).await?.error_code, ErrorCode::None);
     assert_eq!(producer.end(3, true).await?, ErrorCode::ProducerFenced);
     assert_eq!(producer.committed().await?, ["new id", "known id"]);

@@ -14,6 +14,9 @@ use tokio::time::Instant;
 /// Beyond this many producers all are forgotten, which costs each one retry.
 const MAX_PRODUCERS: usize = 10_000;
 
+/// Most successors of one producer whose retries are awaited at once.
+const MAX_REJECTED_INITS: usize = 16;
+
 /// A connection is identified by the time at which this node accepted it.
 pub(crate) struct ConnectionFence {
     /// What producers did before this time is unknown.
@@ -22,8 +25,10 @@ pub(crate) struct ConnectionFence {
 }
 
 struct Connections {
-    last_used: Instant,
+    last_used: Option<Instant>,
     newest: Instant,
+    /// The connections on which a successor may retry, latest first.
+    rejected_inits: Vec<Instant>,
 }
 
 /// The request may have been abandoned. A retry on the same connection is accepted.
@@ -49,22 +54,56 @@ impl ConnectionFence {
         connection: Option<Instant>,
         now: Instant,
     ) -> Result<(), StaleConnection> {
-        let is_current = connection.is_none_or(|it| self.record(producer_id, it, now));
+        let Some(connection) = connection else { return Ok(()) };
+        let known = self.connections(producer_id, now);
+        let is_current = known.is_current(connection);
+        known.record(connection);
         if is_current { Ok(()) } else { Err(StaleConnection) }
     }
 
-    /// Records that a producer uses a connection. Returns whether it cannot have left it.
-    pub(crate) fn record(&mut self, producer_id: i64, connection: Instant, now: Instant) -> bool {
+    /// Checks a request that would replace a producer. It may come from a successor, so the
+    /// producer's own requests in the meantime must not make its retry fail.
+    pub(crate) fn check_init(
+        &mut self,
+        producer_id: i64,
+        connection: Instant,
+        now: Instant,
+    ) -> Result<(), StaleConnection> {
+        let known = self.connections(producer_id, now);
+        if known.is_current(connection) || known.rejected_inits.contains(&connection) {
+            self.record_init(producer_id, connection, now);
+            return Ok(());
+        }
+        known.rejected_inits.truncate(MAX_REJECTED_INITS - 1);
+        known.rejected_inits.insert(0, connection);
+        Err(StaleConnection)
+    }
+
+    /// Records the connection of a new producer. It may have abandoned the retry of an earlier
+    /// rejection, so those are forgotten.
+    pub(crate) fn record_init(&mut self, producer_id: i64, connection: Instant, now: Instant) {
+        let known = self.connections(producer_id, now);
+        known.rejected_inits.clear();
+        known.record(connection);
+    }
+
+    fn connections(&mut self, producer_id: i64, now: Instant) -> &mut Connections {
         if self.producers.len() >= MAX_PRODUCERS && !self.producers.contains_key(&producer_id) {
             *self = Self::since(now);
         }
-        let known = self.producers.get(&producer_id);
-        let newest = known.map_or(self.since, |known| known.newest);
-        let is_current =
-            connection > newest || known.is_some_and(|known| known.last_used == connection);
-        let connections = Connections { last_used: connection, newest: newest.max(connection) };
-        self.producers.insert(producer_id, connections);
-        is_current
+        let unknown = Connections { last_used: None, newest: self.since, rejected_inits: vec![] };
+        self.producers.entry(producer_id).or_insert(unknown)
+    }
+}
+
+impl Connections {
+    fn is_current(&self, connection: Instant) -> bool {
+        connection > self.newest || self.last_used == Some(connection)
+    }
+
+    fn record(&mut self, connection: Instant) {
+        self.last_used = Some(connection);
+        self.newest = self.newest.max(connection);
     }
 }
 
@@ -94,6 +133,22 @@ mod tests {
     #[test]
     fn every_abandoned_connection_is_rejected() {
         assert_eq!(accepted(&[13, 11, 12, 13, 13]), [true, false, false, false, true]);
+    }
+
+    #[test]
+    fn successors_on_old_connections_succeed_beside_a_busy_producer() {
+        let origin = Instant::now();
+        let at = |second| origin + Duration::from_secs(second);
+        let mut fence = ConnectionFence::since(at(10));
+        fence.record_init(7, at(13), at(99));
+        for successor in [11, 12] {
+            assert_eq!(fence.check_init(7, at(successor), at(99)), Err(StaleConnection));
+            assert_eq!(fence.check(7, Some(at(13)), at(99)), Ok(()));
+        }
+        assert_eq!(fence.check_init(7, at(11), at(99)), Ok(()));
+        // The producer on 11 may be the client that has abandoned its retry on 12.
+        assert_eq!(fence.check_init(7, at(12), at(99)), Err(StaleConnection));
+        assert_eq!(fence.check_init(7, at(12), at(99)), Ok(()));
     }
 
     #[test]

@@ -260,11 +260,13 @@ impl TransactionShard {
                 Initialized::After(aborted) => (Err(TransactionError::Concurrent), Some(aborted)),
             };
         // A retry can overtake its first attempt, for example while both wait for a producer id.
-        if let Some(current) = self.transactions.get(&attempt.id) {
-            self.connections.check(current.producer.id, connected_at, now)?;
-        }
-        if let (Ok(producer), Some(connection)) = (&result, connected_at) {
-            self.connections.record(producer.id, connection, now);
+        if let Some(connection) = connected_at {
+            if let Some(current) = self.transactions.get(&attempt.id) {
+                self.connections.check_init(current.producer.id, connection, now)?;
+            }
+            if let Ok(producer) = result {
+                self.connections.record_init(producer.id, connection, now);
+            }
         }
         self.apply(batch, record);
         result
