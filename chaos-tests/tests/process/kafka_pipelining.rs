@@ -93,6 +93,36 @@ async fn no_batch_overtakes_one_that_is_about_to_be_rejected() -> anyhow::Result
     Ok(())
 }
 
+/// After `OUT_OF_ORDER_SEQUENCE_NUMBER`, librdkafka would resend all its batches in a new epoch.
+#[tokio::test]
+async fn a_gap_after_a_rejected_batch_is_retriable() -> anyhow::Result<()> {
+    let mut cluster = cluster().await?;
+    let mut client = connect(&cluster, 1).await?;
+    cluster.node(3).kill()?;
+    wait_until("the ISR is too small", async || {
+        let probe = ProduceRequest { timeout_ms: 100, ..produce("all", 0, -1)? };
+        let (code, _) = outcome(&client.ask(11, &probe).await?);
+        ensure!(code == ErrorCode::NotEnoughReplicas, "{code:?}");
+        Ok(())
+    })
+    .await?;
+    for (sequence, acks, expected) in [
+        (0, 1, ErrorCode::None),
+        (1, -1, ErrorCode::NotEnoughReplicas),
+        (2, 1, ErrorCode::LeaderNotAvailable),
+        (1, 1, ErrorCode::None),
+        (2, 1, ErrorCode::None),
+        // This client never resends sequence 3, so the gap is real.
+        (3, -1, ErrorCode::NotEnoughReplicas),
+        (4, 1, ErrorCode::LeaderNotAvailable),
+        (4, 1, ErrorCode::OutOfOrderSequenceNumber),
+    ] {
+        let request = ProduceRequest { acks, ..produce("all", 0, sequence)? };
+        assert_eq!(outcome(&client.ask(11, &request).await?).0, expected, "{sequence}");
+    }
+    Ok(())
+}
+
 /// The new partition does not know the producer, and the connection still remembers the rejection.
 /// `OUT_OF_ORDER_SEQUENCE_NUMBER` would be fatal for librdkafka.
 #[tokio::test]

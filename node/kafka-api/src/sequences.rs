@@ -1,14 +1,15 @@
-//! Keeps the batches of an idempotent producer in order until the partition knows the producer.
+//! Keeps the pipelined batches of an idempotent producer in order.
 //!
 //! Clients pipeline batches, and a partition accepts any sequence from an unknown producer. So it
 //! must not accept the batch after one that it has rejected, or may still reject. Each batch
 //! therefore names the first one on its connection that is not acknowledged. A partition that knows
-//! the producer ignores that.
+//! the producer sees the gap itself.
 //!
 //! That first batch may have been written through another leader, and the partition may have been
 //! recreated or have forgotten the producer since. So a batch that waits fails with a retriable
 //! error. Clients retry in order, so the batch that they resend first has no predecessor.
 
+use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason as R;
 use std::collections::HashMap;
 
@@ -64,6 +65,18 @@ impl Unacknowledged {
         if is_final && self.0.get(&batch.stream).is_some_and(is_last) {
             self.0.remove(&batch.stream);
         }
+    }
+}
+
+/// Makes a gap retriable if an unacknowledged batch may have caused it. Otherwise librdkafka resends
+/// everything in a new epoch, which duplicates the batches that were written but not acknowledged.
+pub(super) fn retry_after(waits_for: Option<i32>, error: ApiError) -> ApiError {
+    match waits_for {
+        Some(first) if error.reason == R::OutOfOrderSequence => ApiError::new(
+            R::LeaderNotAvailable,
+            format!("the batch must wait for sequence {first}"),
+        ),
+        _ => error,
     }
 }
 
