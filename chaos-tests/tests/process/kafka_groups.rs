@@ -1,6 +1,6 @@
-//! Classic groups through restarts of their coordinator.
+//! Static members of classic groups, through restarts and with requests that arrive late.
 
-use crate::kafka_calls::{TOPIC, call};
+use crate::kafka_calls::{TOPIC, call, connect};
 use bytes::Bytes;
 use ottla_chaos::process::{Cluster, KAFKA_LISTEN};
 use ottla_kafka::ErrorCode;
@@ -13,17 +13,20 @@ const MIB: usize = 1 << 20;
 type Nodes<'a> = (&'a Cluster, &'a [u64]);
 
 /// A static member starts, with `padding` bytes after its topic in the subscription.
-async fn join(nodes: Nodes<'_>, padding: usize) -> anyhow::Result<JoinGroupResponse> {
+fn join_request(padding: usize) -> JoinGroupRequest {
     let metadata = [&[0, 0, 0, 0, 0, 1, 0, 1], TOPIC.as_bytes(), &vec![0; padding]].concat().into();
-    let request = JoinGroupRequest {
+    JoinGroupRequest {
         group_id: GROUP.to_owned(),
         session_timeout_ms: 300_000,
         group_instance_id: Some("a".to_owned()),
         protocol_type: "consumer".to_owned(),
         protocols: vec![JoinGroupProtocol { name: "range".to_owned(), metadata }],
         ..Default::default()
-    };
-    Ok(call(nodes, 9, &request, |r| r.error_code).await?.0)
+    }
+}
+
+async fn join(nodes: Nodes<'_>, padding: usize) -> anyhow::Result<JoinGroupResponse> {
+    Ok(call(nodes, 9, &join_request(padding), |r| r.error_code).await?.0)
 }
 
 async fn sync(
@@ -77,6 +80,26 @@ async fn a_classic_group_survives_a_rolling_restart() -> anyhow::Result<()> {
     assert_eq!(restarted.generation_id, member.generation_id);
     assert_eq!(sync((&cluster, &all), &restarted, 0).await?, (ErrorCode::None, 5));
     assert_eq!(commit((&cluster, &all), &member).await?, ErrorCode::UnknownMemberId);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_late_join_on_an_open_connection_fences_nobody() -> anyhow::Result<()> {
+    let cluster = Cluster::start_patient_with(1, KAFKA_LISTEN).await?;
+    cluster.create_topic(TOPIC, 1, &[]).await?;
+    let nodes = (&cluster, &[1][..]);
+    // The first `stale` is older than the coordinator, and the second only than the member.
+    for _ in 0..2 {
+        let mut stale = connect(&cluster, 1).await?;
+        let member = join(nodes, 8).await?;
+        assert_eq!(sync(nodes, &member, 5).await?.0, ErrorCode::None);
+        let late = stale.ask(9, &join_request(8)).await?;
+        assert_eq!(late.error_code, ErrorCode::CoordinatorNotAvailable);
+        assert_eq!(commit(nodes, &member).await?, ErrorCode::None);
+        // Only a successor retries.
+        assert_eq!(stale.ask(9, &join_request(8)).await?.error_code, ErrorCode::None);
+        assert_eq!(commit(nodes, &member).await?, ErrorCode::UnknownMemberId);
+    }
     Ok(())
 }
 

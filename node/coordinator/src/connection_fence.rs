@@ -1,39 +1,41 @@
-//! Rejects requests that a producer has abandoned, where no epoch reveals this: the producer has
-//! none yet, or keeps it across transactions.
+//! Rejects requests that a client has abandoned, where no epoch reveals this: a producer or a static
+//! group member is just starting, or a producer keeps its epoch across transactions.
 //!
 //! A client that times out closes its connection and retries on a new one, so an abandoned request
-//! arrives on a connection that is older than the producer's latest, or older than this
+//! arrives on a connection that is older than the client's latest, or older than this
 //! coordinator. The first request on such a connection is rejected with a retriable error. Only a
 //! client that is still there repeats it.
 
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason;
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use tokio::time::Instant;
 
-/// Beyond this many producers all are forgotten, which costs each one retry.
-const MAX_PRODUCERS: usize = 10_000;
+/// Beyond this many clients all are forgotten, which costs each one retry.
+const MAX_CLIENTS: usize = 10_000;
 
-/// Most successors of one producer whose retries are awaited at once.
-const MAX_REJECTED_INITS: usize = 16;
+/// Most successors of one client whose retries are awaited at once.
+const MAX_REJECTED_TAKEOVERS: usize = 16;
 
-/// A connection is identified by the time at which this node accepted it.
+/// A connection is identified by the time at which this node accepted it, and a client by its
+/// producer id or [`instance_key`].
 pub(crate) struct ConnectionFence {
-    /// What producers did before this time is unknown.
+    /// What clients did before this time is unknown.
     since: Instant,
-    producers: BTreeMap<i64, Connections>,
+    clients: BTreeMap<i64, Connections>,
 }
 
 struct Connections {
     last_used: Option<Instant>,
     newest: Instant,
     /// The connections on which a successor may retry, latest first.
-    rejected_inits: Vec<Instant>,
+    rejected_takeovers: Vec<Instant>,
 }
 
 /// The request may have been abandoned. A retry on the same connection is accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the producer may have left this connection; retry")]
+#[error("the client may have left this connection; retry")]
 pub struct StaleConnection;
 
 impl From<StaleConnection> for ApiError {
@@ -42,57 +44,63 @@ impl From<StaleConnection> for ApiError {
     }
 }
 
+/// Identifies a static member in a fixed size. A collision costs at most a retry.
+pub(crate) fn instance_key(group: &str, instance: &str) -> i64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one((group, instance)).cast_signed()
+}
+
 impl ConnectionFence {
     pub(crate) fn since(now: Instant) -> Self {
-        Self { since: now, producers: BTreeMap::new() }
+        Self { since: now, clients: BTreeMap::new() }
     }
 
     /// Checks a request and records its connection. `None` is a request that its epoch fences.
     pub(crate) fn check(
         &mut self,
-        producer_id: i64,
+        client_key: i64,
         connection: Option<Instant>,
         now: Instant,
     ) -> Result<(), StaleConnection> {
         let Some(connection) = connection else { return Ok(()) };
-        let known = self.connections(producer_id, now);
+        let known = self.connections(client_key, now);
         let is_current = known.is_current(connection);
         known.record(connection);
         if is_current { Ok(()) } else { Err(StaleConnection) }
     }
 
-    /// Checks a request that would replace a producer. It may come from a successor, so the
-    /// producer's own requests in the meantime must not make its retry fail.
-    pub(crate) fn check_init(
+    /// Checks a request that would replace a client. It may come from a successor, so the
+    /// client's own requests in the meantime must not make its retry fail.
+    pub(crate) fn check_takeover(
         &mut self,
-        producer_id: i64,
+        client_key: i64,
         connection: Instant,
         now: Instant,
     ) -> Result<(), StaleConnection> {
-        let known = self.connections(producer_id, now);
-        if known.is_current(connection) || known.rejected_inits.contains(&connection) {
-            self.record_init(producer_id, connection, now);
+        let known = self.connections(client_key, now);
+        if known.is_current(connection) || known.rejected_takeovers.contains(&connection) {
+            self.record_start(client_key, connection, now);
             return Ok(());
         }
-        known.rejected_inits.truncate(MAX_REJECTED_INITS - 1);
-        known.rejected_inits.insert(0, connection);
+        known.rejected_takeovers.truncate(MAX_REJECTED_TAKEOVERS - 1);
+        known.rejected_takeovers.insert(0, connection);
         Err(StaleConnection)
     }
 
-    /// Records the connection of a new producer. It may have abandoned the retry of an earlier
+    /// Records the connection of a new client. It may have abandoned the retry of an earlier
     /// rejection, so those are forgotten.
-    pub(crate) fn record_init(&mut self, producer_id: i64, connection: Instant, now: Instant) {
-        let known = self.connections(producer_id, now);
-        known.rejected_inits.clear();
+    pub(crate) fn record_start(&mut self, client_key: i64, connection: Instant, now: Instant) {
+        let known = self.connections(client_key, now);
+        known.rejected_takeovers.clear();
         known.record(connection);
     }
 
-    fn connections(&mut self, producer_id: i64, now: Instant) -> &mut Connections {
-        if self.producers.len() >= MAX_PRODUCERS && !self.producers.contains_key(&producer_id) {
+    fn connections(&mut self, client_key: i64, now: Instant) -> &mut Connections {
+        if self.clients.len() >= MAX_CLIENTS && !self.clients.contains_key(&client_key) {
             *self = Self::since(now);
         }
-        let unknown = Connections { last_used: None, newest: self.since, rejected_inits: vec![] };
-        self.producers.entry(producer_id).or_insert(unknown)
+        let unknown =
+            Connections { last_used: None, newest: self.since, rejected_takeovers: vec![] };
+        self.clients.entry(client_key).or_insert(unknown)
     }
 }
 
@@ -140,15 +148,15 @@ mod tests {
         let origin = Instant::now();
         let at = |second| origin + Duration::from_secs(second);
         let mut fence = ConnectionFence::since(at(10));
-        fence.record_init(7, at(13), at(99));
+        fence.record_start(7, at(13), at(99));
         for successor in [11, 12] {
-            assert_eq!(fence.check_init(7, at(successor), at(99)), Err(StaleConnection));
+            assert_eq!(fence.check_takeover(7, at(successor), at(99)), Err(StaleConnection));
             assert_eq!(fence.check(7, Some(at(13)), at(99)), Ok(()));
         }
-        assert_eq!(fence.check_init(7, at(11), at(99)), Ok(()));
+        assert_eq!(fence.check_takeover(7, at(11), at(99)), Ok(()));
         // The producer on 11 may be the client that has abandoned its retry on 12.
-        assert_eq!(fence.check_init(7, at(12), at(99)), Err(StaleConnection));
-        assert_eq!(fence.check_init(7, at(12), at(99)), Ok(()));
+        assert_eq!(fence.check_takeover(7, at(12), at(99)), Err(StaleConnection));
+        assert_eq!(fence.check_takeover(7, at(12), at(99)), Ok(()));
     }
 
     #[test]
@@ -157,8 +165,8 @@ mod tests {
         let (connection, now) = (start + Duration::from_secs(1), start + Duration::from_secs(2));
         let mut fence = ConnectionFence::since(start);
         let mut check = |id: usize| fence.check(id as i64, Some(connection), now).is_ok();
-        assert!((0..MAX_PRODUCERS).all(&mut check));
-        assert_eq!([MAX_PRODUCERS, 0, 0].map(check), [false, false, true]);
-        assert_eq!(fence.producers.len(), 2);
+        assert!((0..MAX_CLIENTS).all(&mut check));
+        assert_eq!([MAX_CLIENTS, 0, 0].map(check), [false, false, true]);
+        assert_eq!(fence.clients.len(), 2);
     }
 }

@@ -114,6 +114,18 @@ pub(crate) fn default_session_ms(options: &GroupOptions, of_protocol: Option<u32
     of_protocol.filter(|_| is_default).unwrap_or(options.session_timeout_ms)
 }
 
+/// Joins the classic group of this name.
+pub struct JoinGroup(pub String, pub classic::Join);
+
+impl Operation<CoordinatorError> for JoinGroup {
+    type Response = classic::Joined;
+
+    async fn execute(self, call: Call<'_>) -> Result<classic::Joined, CoordinatorError> {
+        let join = call.broker.groups.classic_join(&self.0, self.1, call.context.connected_at());
+        coordinate(call, &self.0, join).await
+    }
+}
+
 macro_rules! classic_operations {
     ($($name:ident($request:ty) -> $response:ty = $method:ident;)*) => {
         $(/// A request to a classic group: its name and the parameters.
@@ -130,7 +142,6 @@ macro_rules! classic_operations {
 }
 
 classic_operations! {
-    JoinGroup(classic::Join) -> classic::Joined = classic_join;
     SyncGroup(classic::Sync) -> classic::Synced = classic_sync;
     ClassicHeartbeat(classic::Member) -> () = classic_heartbeat;
     LeaveGroup(Vec<classic::Leave>) -> Vec<Result<(), ClassicError>> = classic_leave;

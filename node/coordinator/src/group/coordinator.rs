@@ -273,9 +273,21 @@ impl GroupCoordinator {
         read.await
     }
 
-    /// Joins a classic group, and waits for its next generation.
-    pub async fn classic_join(&self, group: &str, join: classic::Join) -> Result<classic::Joined> {
-        self.call(group, |shard, batch, id, reply| shard.classic_join(batch, id, join, reply)).await
+    /// Joins a classic group, and waits for its next generation. `connected_at` is when this node
+    /// accepted the member's connection.
+    pub async fn classic_join(
+        &self,
+        group: &str,
+        join: classic::Join,
+        connected_at: Option<Instant>,
+    ) -> Result<classic::Joined> {
+        self.call(group, move |shard, batch, id, reply| {
+            match shard.check_static_join(id, &join, connected_at) {
+                Ok(()) => shard.classic_join(batch, id, join, reply),
+                Err(stale) => batch.respond(reply, Err(ApiError::from(stale).into())),
+            }
+        })
+        .await
     }
 
     /// Waits for a classic member's assignment. The group's leader supplies all of them.

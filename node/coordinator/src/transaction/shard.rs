@@ -262,10 +262,10 @@ impl TransactionShard {
         // A retry can overtake its first attempt, for example while both wait for a producer id.
         if let Some(connection) = connected_at {
             if let Some(current) = self.transactions.get(&attempt.id) {
-                self.connections.check_init(current.producer.id, connection, now)?;
+                self.connections.check_takeover(current.producer.id, connection, now)?;
             }
             if let Ok(producer) = result {
-                self.connections.record_init(producer.id, connection, now);
+                self.connections.record_start(producer.id, connection, now);
             }
         }
         self.apply(batch, record);
