@@ -3,7 +3,13 @@
 from contextlib import closing
 
 import pytest
-from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, TopicPartition
+from confluent_kafka import (
+    Consumer,
+    ConsumerGroupTopicPartitions,
+    KafkaError,
+    KafkaException,
+    TopicPartition,
+)
 from confluent_kafka.admin import NewTopic
 
 from system.harness import old_kafka
@@ -41,8 +47,18 @@ def committed(client):
 def wait_for_coordinator(kafka):
     """Kafka creates its offsets topic on first use. A consumer waits for that, but librdkafka's
     admin client stops retrying after half a second."""
+
+    def is_ready():
+        try:
+            return consumer.committed([TopicPartition("plain", 0)], TIMEOUT)
+        except KafkaException as error:
+            # One broker can name the coordinator before that has learned of its new partition.
+            if error.args[0].code() != KafkaError.NOT_COORDINATOR:
+                raise
+            return False
+
     with closing(Consumer(kafka.settings | {"group.id": "g"})) as consumer:
-        consumer.committed([TopicPartition("plain", 0)], TIMEOUT)
+        wait_until("Kafka's group coordinator", is_ready)
 
 
 def create(client, name):
