@@ -245,16 +245,17 @@ impl Client {
         let deadline = self.deadline();
         let mut unknown = UnknownTopicRetry::default();
         let mut backoff = Backoff::default();
+        self.refresh_metadata(Some(topic), deadline).await?;
         loop {
-            self.refresh_metadata(Some(topic), deadline).await?;
             if let Some(shape) = self.metadata().topic(topic) {
                 return Ok(shape);
             }
             unknown.check(&unknown_topic(topic), deadline)?;
             deadline.sleep(backoff.next()).await;
-            // Then no node is asked again, and the last answer counts.
-            if deadline.is_over() {
-                return Err(unknown_topic(topic));
+            let time_left = deadline.remaining();
+            match self.refresh_metadata(Some(topic), deadline).await {
+                Err(error) if is_cut_short(&error, time_left) => return Err(unknown_topic(topic)),
+                result => result?,
             }
         }
     }
@@ -426,6 +427,17 @@ impl Client {
             }
         }
         all
+    }
+}
+
+/// Whether a metadata request failed only because the deadline left it too little time. Such a
+/// timeout says nothing about the nodes, so the previous response remains the result of the call.
+pub(crate) fn is_cut_short(error: &ClientError, time_left: Duration) -> bool {
+    let ClientError::DeadlineExceeded { last, .. } = error else { return false };
+    match last.as_deref() {
+        None => true,
+        Some(ClientError::NoAnswer { .. }) => time_left < QUESTION_TIMEOUT,
+        Some(_) => false,
     }
 }
 

@@ -3,6 +3,7 @@
 
 use crate::backoff::{Backoff, Deadline};
 use crate::channel::Connection;
+use crate::client::is_cut_short;
 use crate::error::{lost, obstacle, timed_out, unknown_topic};
 use crate::metadata::{FoundLeader, LeaderLookup};
 use crate::unknown_topic::UnknownTopicRetry;
@@ -104,14 +105,17 @@ impl<'a> LeaderSearch<'a> {
             if self.deadline.is_over() {
                 return Err(error);
             }
-            // Before its first request the cache is empty, so that one is made without a
-            // pause.
-            if !self.waits.unknown.take_first_look() && self.pause().await == News::Yes {
+            // The cache is empty before the first request, so that one needs no backoff.
+            let is_first = self.waits.unknown.take_first_look();
+            if !is_first && self.pause().await == News::Yes {
                 continue;
             }
+            let time_left = self.deadline.remaining();
             match self.ask().await {
-                Err(ClientError::DeadlineExceeded { last: None, .. }) => return Err(error),
-                answered => answered?,
+                Err(timeout) if !is_first && is_cut_short(&timeout, time_left) => {
+                    return Err(error);
+                }
+                result => result?,
             }
         }
     }
@@ -303,25 +307,59 @@ mod tests {
     use crate::testing::{Cluster, TOPIC};
     use crate::{ClientOptions, StartPosition};
 
-    /// Its deadline ends before an unknown topic's grace period, but leaves time to connect under load.
-    async fn impatient(cluster: &Cluster) -> crate::Client {
-        let request_timeout = Duration::from_millis(1500);
+    /// A client whose deadline ends before the grace period of an unknown topic.
+    async fn impatient(cluster: &Cluster) -> Client {
+        let request_timeout = Duration::from_secs(1);
         cluster.client_with(ClientOptions { request_timeout, ..Default::default() }).await
     }
 
-    #[tokio::test]
-    async fn a_topic_that_is_unknown_until_the_deadline_is_called_so() {
+    /// The errors of both kinds of lookup, if the node sends only this many responses to each.
+    async fn lookup_errors(responses: Option<usize>) -> [ClientError; 2] {
         let cluster = Cluster::start(1, 1).await;
         let client = impatient(&cluster).await;
-        let error = client.partitions("elsewhere").await.expect_err("there is none");
-        assert!(error.is_unknown(), "{error}");
+        cluster.state.lock().metadata_responses = responses;
+        let of_topic = client.partitions("missing").await.expect_err("no such topic");
+        cluster.state.lock().metadata_responses = responses;
+        let mut search = LeaderSearch::new(&client, "missing", 0, client.deadline());
+        let Err(of_leader) = search.find().await else { panic!("no such topic") };
+        [of_topic, of_leader]
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
+    async fn a_topic_that_is_unknown_until_the_deadline_is_reported_as_unknown() {
+        for error in lookup_errors(None).await {
+            assert!(error.is_unknown(), "{error}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_retry_in_flight_at_the_deadline_does_not_hide_an_unknown_topic() {
+        for error in lookup_errors(Some(1)).await {
+            assert!(error.is_unknown(), "{error}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_topic_is_not_reported_as_unknown_without_a_response() {
+        for error in lookup_errors(Some(0)).await {
+            assert!(matches!(error, ClientError::DeadlineExceeded { .. }), "{error}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_retry_that_had_enough_time_reports_its_timeout() {
+        let cluster = Cluster::start(1, 1).await;
+        let client = cluster.client().await;
+        cluster.state.lock().metadata_responses = Some(1);
+        let error = client.partitions("missing").await.expect_err("no response");
+        assert!(matches!(error, ClientError::DeadlineExceeded { .. }), "{error}");
+    }
+
+    #[tokio::test(start_paused = true)]
     async fn a_call_gives_up_on_a_leader_that_stays_down() {
         let cluster = Cluster::start(1, 1).await;
         let client = impatient(&cluster).await;
-        cluster.elect_a_dead_node(2).await;
+        cluster.elect_a_dead_node(2);
         let asked = client.offset_of(TOPIC, 0, StartPosition::End);
         let answer = tokio::time::timeout(Duration::from_secs(20), asked).await.expect("in time");
         let Err(ClientError::DeadlineExceeded { last: Some(last), .. }) = answer else {

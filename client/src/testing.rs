@@ -4,23 +4,27 @@
 pub(crate) mod groups;
 mod log;
 mod metadata;
+mod network;
 mod producers;
+pub(crate) mod time;
 mod topics;
 
 use crate::{Client, ClientOptions, HostPort};
 use bytes::Bytes;
 use groups::Coordinator;
+use network::MemoryNetwork;
 use ottla_commitlog::format::{
     BatchHeader, BatchOptions, NewRecord, Record, decode_records, encode_batch,
 };
+use ottla_host::Network;
 use ottla_proto::{ApiError, Leader, LeaderEpoch, NodeId, v1};
 use parking_lot::Mutex;
 use producers::Producers;
 use std::collections::VecDeque;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use tokio::sync::watch;
-use tokio_stream::wrappers::TcpListenerStream;
 use tonic::Status;
 use v1::ErrorReason as R;
 use v1::group_service_server::GroupServiceServer;
@@ -96,8 +100,8 @@ pub(crate) struct State {
     pub(crate) throttle_ms: u32,
     /// Produce requests received, by node.
     pub(crate) produced_to: Vec<u64>,
-    /// GetMetadata is never answered.
-    pub(crate) no_metadata: bool,
+    /// If set, only this many more GetMetadata calls get a response.
+    pub(crate) metadata_responses: Option<usize>,
     /// GetMetadata calls received.
     pub(crate) metadata_calls: usize,
     /// Accepted consume streams: the node, and whether the client also accepts a follower.
@@ -133,6 +137,7 @@ pub(crate) struct Cluster {
     changes: watch::Sender<u64>,
     /// Counts writes, to wake readers at the end of the log.
     writes: watch::Sender<u64>,
+    network: Arc<MemoryNetwork>,
 }
 
 impl Cluster {
@@ -140,7 +145,7 @@ impl Cluster {
     pub(crate) async fn start(nodes: u64, partitions: usize) -> Self {
         let (held, changes) = (watch::Sender::new(None), watch::Sender::new(0));
         let (state, writes) = (Arc::default(), watch::Sender::new(0));
-        let cluster = Self { state, held, changes, writes };
+        let cluster = Self { state, held, changes, writes, network: Arc::default() };
         {
             let mut state = cluster.state.lock();
             state.topic_id = groups::TOPIC_ID;
@@ -150,9 +155,8 @@ impl Cluster {
             state.producers.resize_with(partitions, Producers::default);
         }
         for id in 1..=nodes {
-            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
-            let port = listener.local_addr().expect("bound").port();
-            cluster.state.lock().endpoints.push(HostPort::new("127.0.0.1", port));
+            let (_, address) = cluster.add_endpoint();
+            let listener = cluster.network.bind(address).await.expect("cannot fail");
             let node = Node { id, cluster: cluster.clone() };
             let server = tonic::transport::Server::builder()
                 .add_service(LogServiceServer::new(node.clone()))
@@ -160,7 +164,7 @@ impl Cluster {
                 .add_service(GroupServiceServer::new(node.clone()))
                 .add_service(TopicServiceServer::new(node.clone()))
                 .add_service(MetadataServiceServer::new(node));
-            tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
+            tokio::spawn(server.serve_with_incoming(listener));
         }
         cluster
     }
@@ -171,19 +175,24 @@ impl Cluster {
 
     pub(crate) async fn client_with(&self, options: ClientOptions) -> Client {
         let bootstrap = self.state.lock().endpoints.clone();
-        Client::connect(&bootstrap, options).await.expect("the nodes are up")
+        Client::connect_over(self.network.clone(), &bootstrap, options)
+            .await
+            .expect("the nodes are up")
+    }
+
+    /// Adds a node to the metadata, and returns its ID and address.
+    fn add_endpoint(&self) -> (u64, SocketAddr) {
+        let mut state = self.state.lock();
+        let id = state.endpoints.len() as u16 + 1;
+        let address = SocketAddr::from(([127, 0, 0, 1], 7400 + id));
+        state.endpoints.push(HostPort::new(address.ip().to_string(), address.port()));
+        (id.into(), address)
     }
 
     /// Every partition is led by one more node, which is down.
-    pub(crate) async fn elect_a_dead_node(&self, epoch: u32) {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let port = listener.local_addr().expect("bound").port();
-        let dead = {
-            let mut state = self.state.lock();
-            state.endpoints.push(HostPort::new("127.0.0.1", port));
-            state.endpoints.len()
-        };
-        self.elect(Some(dead as u64), epoch);
+    pub(crate) fn elect_a_dead_node(&self, epoch: u32) {
+        let (dead, _) = self.add_endpoint();
+        self.elect(Some(dead), epoch);
     }
 
     /// Elects this leader in this epoch for every partition, and notifies watchers.

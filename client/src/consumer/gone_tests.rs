@@ -50,7 +50,7 @@ async fn read(consumer: &Consumer, from: u64, count: usize) {
 }
 
 /// The partition's leader has just started, or was cut off.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_only_the_leader_has_not_heard_of_is_not_gone() {
     let cluster = cluster().await;
     cluster.state.lock().leaders_lag = true;
@@ -66,7 +66,7 @@ async fn what_only_the_leader_has_not_heard_of_is_not_gone() {
 }
 
 /// The same for a group member: its coordinator decides whether a partition exists.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_member_is_not_told_that_what_it_has_is_gone() {
     let cluster = cluster().await;
     cluster.state.lock().leaders_lag = true;
@@ -88,7 +88,7 @@ async fn a_member_is_not_told_that_what_it_has_is_gone() {
 
 /// The topic was created again, but the node asked for metadata still reports the deleted one,
 /// which cannot be read.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_reader_begins_with_the_topic_that_has_the_name() {
     let cluster = cluster().await;
     cluster.state.lock().topic_id = SECOND;
@@ -97,7 +97,7 @@ async fn a_reader_begins_with_the_topic_that_has_the_name() {
 }
 
 /// The topic being read was deleted. A new one under the same name is not its continuation.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_was_read_and_is_deleted_is_gone() {
     let cluster = cluster().await;
     let consumer = alone(&cluster, StartPosition::Start).await;
@@ -118,7 +118,7 @@ async fn what_was_read_and_is_deleted_is_gone() {
 }
 
 /// The topic's name is misspelled, and the application only asks for records.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn who_reads_nothing_is_told() {
     let cluster = cluster().await;
     let place = TopicPartition::new("ordres", 0);

@@ -1,19 +1,14 @@
 //! A member keeps reading the partitions it retains while others join and leave.
 
 use super::*;
-use crate::testing::{Cluster, TOPIC};
+use crate::testing::Cluster;
+use crate::testing::time::until;
 use std::collections::BTreeSet;
-use std::time::Duration;
-use tokio::time::{interval, timeout};
 
 const PARTITIONS: u32 = 4;
 
-/// Far longer than anything here takes when it works.
-const PATIENCE: Duration = Duration::from_secs(30);
-
 async fn member(cluster: &Cluster) -> Consumer {
-    let builder = Consumer::builder(&cluster.client().await).group("billing").subscribe([TOPIC]);
-    builder.auto_commit(Duration::from_millis(20)).build().await.expect("built")
+    tests::member(cluster).await.build().await.expect("built")
 }
 
 fn reads(consumer: &Consumer) -> BTreeSet<u32> {
@@ -28,12 +23,6 @@ async fn share(cluster: &Cluster, members: &[&Consumer], each: usize, streams: u
         assert!(opened <= streams, "{opened} streams, {streams} are enough");
         opened == streams && members.iter().all(|member| reads(member).len() == each)
     };
-    let settled = async {
-        let mut again = interval(Duration::from_millis(5));
-        while !is_so() {
-            again.tick().await;
-        }
-    };
     let asking = async {
         let asking = members.iter().map(|member| async {
             loop {
@@ -43,14 +32,14 @@ async fn share(cluster: &Cluster, members: &[&Consumer], each: usize, streams: u
         futures::future::join_all(asking).await
     };
     tokio::select! {
-        settled = timeout(PATIENCE, settled) => settled.expect("in time"),
+        () = until("the members share the partitions", is_so) => {}
         _ = asking => unreachable!("they ask for ever"),
     }
 }
 
 /// A joining member takes over some partitions and a leaving one releases its own. Only
 /// partitions that move get a new stream.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_a_member_keeps_is_read_by_the_same_stream() {
     let cluster = Cluster::start(1, PARTITIONS as usize).await;
     for index in 0..PARTITIONS as usize {

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::testing::groups::SESSION;
+use crate::testing::time::{boottime, until};
 use crate::testing::{Cluster, Consume, TOPIC};
 use futures::{StreamExt, TryStreamExt};
 use ottla_proto::ApiError;
@@ -29,10 +30,9 @@ pub(super) async fn cluster(partitions: usize, records: u64) -> Cluster {
 }
 
 pub(super) async fn member(cluster: &Cluster) -> ConsumerBuilder {
-    Consumer::builder(&cluster.client().await)
-        .group("billing")
-        .subscribe([TOPIC])
-        .auto_commit(Duration::from_millis(20))
+    let mut builder = Consumer::builder(&cluster.client().await);
+    builder.clock = boottime;
+    builder.group("billing").subscribe([TOPIC]).auto_commit(Duration::from_millis(20))
 }
 
 pub(super) async fn next(consumer: &Consumer) -> ConsumedRecord {
@@ -41,7 +41,7 @@ pub(super) async fn next(consumer: &Consumer) -> ConsumedRecord {
 }
 
 /// A stream that has the consumer with it is read in another task, and closed at the end.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn records_are_read_in_another_task() {
     let cluster = cluster(1, 3).await;
     let mut records = member(&cluster).await.build().await.expect("built").into_records();
@@ -73,15 +73,6 @@ pub(super) async fn read(
     }
 }
 
-pub(super) async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    let mut again = tokio::time::interval(Duration::from_millis(5));
-    while !is_so() {
-        assert!(Instant::now() < deadline, "waited for: {what}");
-        again.tick().await;
-    }
-}
-
 pub(super) async fn event(
     consumer: &Consumer,
     wanted: impl Fn(&ConsumerEvent) -> bool,
@@ -100,7 +91,7 @@ pub(super) async fn event(
 }
 
 /// The records handed out last are not processed before the application asks for more.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_was_processed_is_committed_and_read_no_more() {
     let cluster = cluster(3, 100).await;
     let consumer = member(&cluster).await.build().await.expect("built");
@@ -121,7 +112,7 @@ async fn what_was_processed_is_committed_and_read_no_more() {
     assert!(from.values().all(|next| *next == 100), "{from:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_the_application_commits() {
     let cluster = cluster(1, 100).await;
     let consumer = member(&cluster).await.manual_commit().build().await.expect("built");
@@ -143,7 +134,7 @@ async fn only_the_application_commits() {
 
 /// An offset that the application commits counts as processed, so no older one is committed
 /// over it.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_offset_committed_by_hand_stays() {
     let cluster = cluster(1, 100).await;
     let consumer = member(&cluster).await.build().await.expect("built");
@@ -156,7 +147,7 @@ async fn an_offset_committed_by_hand_stays() {
 
 /// After the revocation was reported, a batch can be committed until the next call gives the
 /// partition back. The other member continues after it.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_partition_is_given_back_after_the_application_knows() {
     let cluster = cluster(2, 50).await;
     let first = member(&cluster).await.manual_commit().build().await.expect("built");
@@ -185,7 +176,7 @@ async fn a_partition_is_given_back_after_the_application_knows() {
 
 /// Commits are fenced by the member epoch: a partition that had another owner meanwhile cannot
 /// be committed.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn who_was_put_out_commits_nothing_and_joins_again() {
     let cluster = cluster(1, 100).await;
     let consumer = member(&cluster).await.manual_commit().build().await.expect("built");
@@ -203,7 +194,7 @@ async fn who_was_put_out_commits_nothing_and_joins_again() {
 
 /// A member whose session has expired without an answer hands out nothing: others may be
 /// reading its partitions.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nothing_is_handed_out_after_a_session_of_silence() {
     let cluster = cluster(1, 1_000).await;
     let consumer = member(&cluster).await.build().await.expect("built");
@@ -215,7 +206,7 @@ async fn nothing_is_handed_out_after_a_session_of_silence() {
     while let Ok(record) = timeout(SESSION, consumer.next_record()).await {
         record.expect("readable").expect("not closed");
         last = Instant::now();
-        tokio::task::yield_now().await;
+        tokio::time::advance(SESSION / 100).await;
         if last - silence > PATIENCE {
             break;
         }
@@ -228,12 +219,12 @@ async fn nothing_is_handed_out_after_a_session_of_silence() {
 
 /// A laptop that was closed: its timers stood still, but the group has given its partitions
 /// away meanwhile.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn nothing_is_handed_out_after_the_machine_was_suspended() {
     static SUSPENDED_MS: AtomicU64 = AtomicU64::new(0);
     let cluster = cluster(1, 1_000).await;
     let mut builder = member(&cluster).await;
-    builder.clock = || ottla_host::boottime() + Duration::from_millis(SUSPENDED_MS.load(Relaxed));
+    builder.clock = || boottime() + Duration::from_millis(SUSPENDED_MS.load(Relaxed));
     let consumer = builder.build().await.expect("built");
     read(&consumer, 10, &mut BTreeMap::new()).await;
     cluster.state.lock().coordinator.silent = true;
@@ -244,7 +235,7 @@ async fn nothing_is_handed_out_after_the_machine_was_suspended() {
     next(&consumer).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_application_that_does_not_ask_gives_its_partitions_up() {
     let cluster = cluster(1, 100).await;
     let limit = Duration::from_millis(100);
@@ -258,7 +249,7 @@ async fn an_application_that_does_not_ask_gives_its_partitions_up() {
     assert_eq!(next(&consumer).await.record.offset, 9);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn one_seeks_pauses_and_resumes() {
     let cluster = cluster(2, 100).await;
     let builder = Consumer::builder(&cluster.client().await)
@@ -284,7 +275,7 @@ async fn one_seeks_pauses_and_resumes() {
 }
 
 /// A slow application is sent no more than fits into its window.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn prefetch_is_bounded() {
     const WINDOW: u64 = 64 * 1024;
     const MESSAGE: u64 = 300;
@@ -300,7 +291,7 @@ async fn prefetch_is_bounded() {
     assert!(sent() > 4 * WINDOW, "it was given back many times");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn reading_goes_on_over_broken_streams_and_other_leaders() {
     let cluster = Cluster::start(2, 2).await;
     for index in 0..2 {
@@ -315,7 +306,7 @@ async fn reading_goes_on_over_broken_streams_and_other_leaders() {
     read(&consumer, 700, &mut from).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_is_gone_from_the_log_is_reset_as_was_said() {
     let cluster = cluster(1, 100).await;
     cluster.state.lock().log_start = 40;
@@ -341,7 +332,7 @@ async fn what_is_gone_from_the_log_is_reset_as_was_said() {
 
 /// If a group begins at the end, that offset is committed at once. Records written after that
 /// are read, whichever member reads them.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn the_end_at_which_a_group_begins_is_committed() {
     let cluster = cluster(2, 100).await;
     let consumer = member(&cluster).await.reset(OffsetReset::Latest).build().await.expect("built");
@@ -361,7 +352,7 @@ async fn the_end_at_which_a_group_begins_is_committed() {
 }
 
 /// KAFKA-20539: a partition added while the group had no members is read from its start.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_partition_that_comes_later_is_read_from_its_start() {
     let cluster = cluster(1, 100).await;
     let latest = async || member(&cluster).await.reset(OffsetReset::Latest).build().await;
@@ -379,7 +370,7 @@ async fn a_partition_that_comes_later_is_read_from_its_start() {
     assert_eq!((first.partition, first.record.offset), (partition(1), 0));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_topic_that_goes_is_left_out() {
     let cluster = cluster(2, 100).await;
     let consumer = member(&cluster).await.build().await.expect("built");
@@ -395,7 +386,7 @@ async fn a_topic_that_goes_is_left_out() {
     assert!(alone.assignment().is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn streams_end_with_the_consumer() {
     let cluster = cluster(1, 30).await;
     let consumer = member(&cluster).await.build().await.expect("built");
@@ -413,7 +404,7 @@ async fn streams_end_with_the_consumer() {
     assert!(batches.next().await.is_none());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_makes_no_sense_is_refused() {
     let cluster = cluster(1, 0).await;
     let client = cluster.client().await;
@@ -429,7 +420,7 @@ async fn what_makes_no_sense_is_refused() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn reading_continues_after_an_error_while_records_are_buffered() {
     let cluster = cluster(1, 1).await;
     let denied = Consume::Refuse(ApiError::new(R::AccessDenied, "for a moment"));

@@ -3,6 +3,7 @@
 use super::*;
 use crate::backoff::BACKOFF_LIMIT;
 use crate::client::QUESTION_TIMEOUT;
+use crate::testing::time::until;
 use crate::testing::{Cluster, Produce, TOPIC};
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, Leader, LeaderEpoch, NodeId};
@@ -32,7 +33,7 @@ async fn deliver(topic: &TopicProducer, value: &str) -> Result<Delivered, Client
     topic.send(to_partition(0, value)).await.expect("queued").await
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_record_learns_its_offset() {
     let cluster = Cluster::start(1, 2).await;
     let (producer, topic) = topic(&cluster, options()).await;
@@ -51,7 +52,7 @@ async fn every_record_learns_its_offset() {
     assert!(cluster.state.lock().produced_to.len() < 500, "records travel in batches");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn not_leader_is_followed_at_once() {
     let cluster = Cluster::start(3, 1).await;
     // `GetMetadata` still names node 1; only the error names node 3.
@@ -68,7 +69,7 @@ async fn not_leader_is_followed_at_once() {
 }
 
 /// Whoever else is asked for the leader may hang, and can only say what is known.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_leader_that_does_not_know_it_yet_is_asked_again() {
     let cluster = Cluster::start(2, 1).await;
     cluster.elect(Some(1), 5);
@@ -82,7 +83,7 @@ async fn a_leader_that_does_not_know_it_yet_is_asked_again() {
     assert_eq!((state.produced_to.as_slice(), state.metadata_calls), (&[1, 1][..], asked));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn definite_errors_are_retried_and_order_is_kept() {
     let cluster = Cluster::start(1, 1).await;
     let refusal = Produce::Refuse(ApiError::new(R::NotEnoughReplicas, "1 of 2 in sync"));
@@ -104,7 +105,7 @@ async fn definite_errors_are_retried_and_order_is_kept() {
 }
 
 /// A busy producer's search for its leader may last as long as the producer.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn each_failure_is_retried_as_soon_as_the_first() {
     const FAILURES: u32 = 40;
     let cluster = Cluster::start(1, 1).await;
@@ -119,7 +120,7 @@ async fn each_failure_is_retried_as_soon_as_the_first() {
     assert!(began.elapsed() < BACKOFF_LIMIT / 2 * (FAILURES - 4), "{:?}", began.elapsed());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn indefinite_errors_are_not_retried_when_that_is_off() {
     let cluster = Cluster::start(1, 1).await;
     let timeout = ApiError::new(R::RequestTimedOut, "not replicated in time");
@@ -136,7 +137,7 @@ async fn indefinite_errors_are_not_retried_when_that_is_off() {
     assert_eq!(cluster.values(0), ["a", "b", "c"], "each once, in order");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_is_in_doubt_is_sent_again_and_written_once() {
     let cluster = Cluster::start(1, 1).await;
     let timeout = ApiError::new(R::RequestTimedOut, "not replicated in time");
@@ -152,7 +153,7 @@ async fn what_is_in_doubt_is_sent_again_and_written_once() {
 }
 
 /// Many batches in flight, while streams break before or after some were written.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn batches_under_way_are_written_once_and_in_order_whatever_breaks() {
     let cluster = Cluster::start(1, 1).await;
     let refusal = ApiError::new(R::NotEnoughReplicas, "1 of 2 in sync");
@@ -180,7 +181,7 @@ async fn batches_under_way_are_written_once_and_in_order_whatever_breaks() {
 
 /// A batch that times out in doubt leaves a gap in the sequences. The next epoch steps over
 /// it.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn after_a_batch_was_given_up_in_doubt_the_next_is_written() {
     let cluster = Cluster::start(1, 1).await;
     let timeout = ApiError::new(R::RequestTimedOut, "not replicated in time");
@@ -200,7 +201,7 @@ async fn after_a_batch_was_given_up_in_doubt_the_next_is_written() {
 }
 
 /// A producer whose id was taken over gets another.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_stolen_id_is_left_to_the_thief() {
     let cluster = Cluster::start(1, 1).await;
     let (_producer, topic) = topic(&cluster, options()).await;
@@ -212,7 +213,7 @@ async fn a_stolen_id_is_left_to_the_thief() {
 }
 
 /// A cluster without producer ids refuses an idempotent producer, and serves others.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn without_ids_there_is_no_idempotence() {
     let cluster = Cluster::start(1, 1).await;
     let error = ApiError::new(R::FeatureLevelTooLow, "this needs feature level 2");
@@ -227,7 +228,7 @@ async fn without_ids_there_is_no_idempotence() {
     assert_eq!(cluster.values(0), ["b"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn without_idempotence_what_may_be_written_twice_is_counted() {
     let cluster = Cluster::start(1, 1).await;
     cluster.state.lock().produce.push_back(Produce::WriteThenBreak);
@@ -241,7 +242,7 @@ async fn without_idempotence_what_may_be_written_twice_is_counted() {
 
 /// After an attempt that may have been written, a definite refusal does not make the record
 /// certainly unwritten.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_late_refusal_stays_indefinite() {
     let cluster = Cluster::start(1, 1).await;
     let refusal = ApiError::new(R::RecordTooLarge, "the limit was lowered");
@@ -252,7 +253,7 @@ async fn a_late_refusal_stays_indefinite() {
     assert_eq!(error.reason(), Some(R::RecordTooLarge));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_refusal_that_lasts_ends_with_the_delivery_timeout_and_its_reason() {
     let cluster = Cluster::start(1, 1).await;
     let refusal = Produce::Refuse(ApiError::new(R::NotEnoughReplicas, "1 of 2 in sync"));
@@ -265,7 +266,7 @@ async fn a_refusal_that_lasts_ends_with_the_delivery_timeout_and_its_reason() {
     assert!(cluster.values(0).is_empty());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_full_buffer_makes_send_wait_and_try_send_hand_the_record_back() {
     let cluster = Cluster::start(1, 1).await;
     cluster.held.send_replace(Some(1));
@@ -286,7 +287,7 @@ async fn a_full_buffer_makes_send_wait_and_try_send_hand_the_record_back() {
 }
 
 /// The buffer has no room for more records, so there is nothing to wait for.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_full_buffer_ends_the_linger() {
     let cluster = Cluster::start(1, 2).await;
     let linger = Duration::from_secs(3600);
@@ -298,7 +299,7 @@ async fn a_full_buffer_ends_the_linger() {
     assert!(cluster.values(0).len() + cluster.values(1).len() >= 8);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_can_never_be_sent_is_refused_before_it_is_queued() {
     let cluster = Cluster::start(1, 2).await;
     let (producer, topic) = topic(&cluster, options()).await;
@@ -315,17 +316,15 @@ async fn what_can_never_be_sent_is_refused_before_it_is_queued() {
 }
 
 /// A leader that hangs without closing connections is left as soon as another is elected.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_silent_leader_is_left_when_another_is_elected() {
     let cluster = Cluster::start(2, 1).await;
     cluster.held.send_replace(Some(1));
     let (producer, topic) = topic(&cluster, options()).await;
     let delivery = topic.send(to_partition(0, "a")).await.expect("queued");
     tokio::pin!(delivery);
-    while cluster.state.lock().produced_to.is_empty() {
-        assert!(futures::poll!(&mut delivery).is_pending());
-        tokio::task::yield_now().await;
-    }
+    until("the request arrives", || !cluster.state.lock().produced_to.is_empty()).await;
+    assert!(futures::poll!(&mut delivery).is_pending());
     cluster.elect(Some(2), 2);
     delivery.await.expect("written by the new leader");
     assert_eq!(cluster.state.lock().produced_to, [1, 2]);
@@ -333,28 +332,26 @@ async fn a_silent_leader_is_left_when_another_is_elected() {
 }
 
 /// The node that is asked for the next leader may be the one that hangs.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn news_of_a_leader_come_before_the_answer_to_a_question() {
     let cluster = Cluster::start(2, 1).await;
     let (_producer, topic) = topic(&cluster, options()).await;
     deliver(&topic, "a").await.expect("written");
     let asked = {
         let mut state = cluster.state.lock();
-        state.no_metadata = true;
+        state.metadata_responses = Some(0);
         state.produce.push_back(Produce::Refuse(ApiError::new(R::NotEnoughReplicas, "1 of 2")));
         state.metadata_calls
     };
     let mut delivery = pin!(topic.send(to_partition(0, "b")).await.expect("queued"));
-    while cluster.state.lock().metadata_calls == asked {
-        assert!(futures::poll!(&mut delivery).is_pending());
-        tokio::task::yield_now().await;
-    }
+    until("metadata is requested", || cluster.state.lock().metadata_calls > asked).await;
+    assert!(futures::poll!(&mut delivery).is_pending());
     cluster.elect(Some(2), 2);
     let delivered = tokio::time::timeout(QUESTION_TIMEOUT, delivery).await;
     delivered.expect("before the question is given up").expect("written by the new leader");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn shutdown_sends_what_is_buffered() {
     let cluster = Cluster::start(1, 1).await;
     let options = ProducerOptions { linger: Duration::from_secs(3600), ..options() };
@@ -365,7 +362,7 @@ async fn shutdown_sends_what_is_buffered() {
 }
 
 /// One shutdown is dropped, then another one waits.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_shutdown_that_is_dropped_loses_nothing() {
     let cluster = Cluster::start(1, 1).await;
     cluster.held.send_replace(Some(1));
@@ -373,10 +370,9 @@ async fn a_shutdown_that_is_dropped_loses_nothing() {
     let (producer, topic) = topic(&cluster, options).await;
     let delivery = topic.send(to_partition(0, "a")).await.expect("queued");
     let mut shutdown = Box::pin(producer.shutdown());
-    while cluster.state.lock().produced_to.is_empty() {
-        assert!(futures::poll!(&mut shutdown).is_pending());
-        tokio::task::yield_now().await;
-    }
+    assert!(futures::poll!(&mut shutdown).is_pending());
+    until("the request arrives", || !cluster.state.lock().produced_to.is_empty()).await;
+    assert!(futures::poll!(&mut shutdown).is_pending());
     drop(shutdown);
     let mut again = pin!(producer.shutdown());
     assert!(futures::poll!(&mut again).is_pending(), "it is still on its way");
@@ -386,7 +382,7 @@ async fn a_shutdown_that_is_dropped_loses_nothing() {
 }
 
 /// Keys stay together and in order. Records without one fill one batch after another.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn records_are_spread_by_key_and_without_one_by_batch() {
     let cluster = Cluster::start(1, 4).await;
     let options = ProducerOptions { batch_bytes: 300, ..options() };
@@ -425,7 +421,7 @@ impl Partitioner for Last {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_program_may_choose_partitions_itself() {
     let cluster = Cluster::start(1, 3).await;
     let options = ProducerOptions { partitioner: Some(Arc::new(Last)), ..options() };

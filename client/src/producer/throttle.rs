@@ -72,7 +72,7 @@ mod tests {
         (cluster, producer, topic)
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn who_is_asked_to_wait_waits_and_goes_on() {
         let (cluster, producer, topic) = cluster(Duration::from_secs(60)).await;
         cluster.state.lock().throttle_ms = 50;
@@ -85,7 +85,7 @@ mod tests {
     }
 
     /// Other nodes are written to meanwhile. Batches that wait too long fail.
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn nothing_is_sent_to_a_node_that_asks_to_wait() {
         let (cluster, _producer, topic) = cluster(Duration::from_secs(3)).await;
         cluster.state.lock().throttle_ms = 3_600_000;

@@ -14,7 +14,7 @@ async fn news(cluster: &Cluster, producer: &Producer) {
     metadata.version().wait_for(|_| knows()).await.expect("the cache is there");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_the_topic_takes_is_followed() {
     let cluster = Cluster::start(1, 1).await;
     let (producer, topic) = topic(&cluster, options()).await;
@@ -33,7 +33,7 @@ async fn what_the_topic_takes_is_followed() {
     assert_eq!((cluster.values(0).len(), producer.stats().retries), (101, 0));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_record_larger_than_the_buffer_takes_all_of_it() {
     let cluster = Cluster::start(1, 1).await;
     let (_producer, topic) =
@@ -48,7 +48,7 @@ async fn a_record_larger_than_the_buffer_takes_all_of_it() {
 }
 
 /// Without the others, a record that is waited for would wait for an hour.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_record_that_is_waited_for_does_not_linger() {
     let cluster = Cluster::start(1, 1).await;
     let options = ProducerOptions { linger: Duration::from_secs(3600), ..options() };
@@ -65,7 +65,7 @@ async fn a_record_that_is_waited_for_does_not_linger() {
 
 /// Batches made for a larger limit are refused. Their records are written nevertheless, but
 /// for the one that does not fit, whatever happens to the parts.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_batch_that_is_too_large_now_goes_in_parts() {
     for idempotent in [true, false] {
         let cluster = Cluster::start(1, 1).await;
@@ -104,7 +104,7 @@ async fn a_batch_that_is_too_large_now_goes_in_parts() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_topic_that_grows_is_written_to_everywhere() {
     let cluster = Cluster::start(1, 2).await;
     // Every record turns to a random partition.
@@ -131,7 +131,7 @@ async fn a_topic_that_grows_is_written_to_everywhere() {
 }
 
 /// The record names a partition that the producer's metadata does not have yet.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_unknown_partition_is_asked_for_once() {
     let cluster = Cluster::start(1, 1).await;
     let (_producer, topic) = topic(&cluster, options()).await;
@@ -144,7 +144,7 @@ async fn an_unknown_partition_is_asked_for_once() {
     assert_eq!((error.reason_name(), asked()), ("UNKNOWN_PARTITION", before + 2));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn concurrent_sends_keep_their_order_while_they_wait() {
     let cluster = Cluster::start(1, 1).await;
     let (other, _) = topic(&cluster, options()).await;

@@ -9,7 +9,8 @@ use ottla_coordinator::group::consumer::{
 use ottla_proto::{ApiError, PartitionId, TopicId, v1};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 use v1::group_service_server::GroupService;
 use v1::heartbeat_request::Departure as Leaves;

@@ -51,12 +51,14 @@ impl MetadataService for Node {
         &self,
         request: Request<v1::GetMetadataRequest>,
     ) -> Result<Response<v1::GetMetadataResponse>, Status> {
-        let answers = {
+        let responds = {
             let mut state = self.cluster.state.lock();
             state.metadata_calls += 1;
-            !state.no_metadata
+            let left = state.metadata_responses;
+            state.metadata_responses = left.map(|left| left.saturating_sub(1));
+            left != Some(0)
         };
-        if !answers {
+        if !responds {
             std::future::pending::<()>().await;
         }
         let metadata = Some(self.picture(&request.into_inner().topics));

@@ -32,7 +32,7 @@ async fn read_all(reader: PartitionReader) -> Vec<u64> {
     offsets
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn reading_goes_on_after_the_stream_breaks_without_gap_or_repetition() {
     let cluster = Cluster::start(1, 1).await;
     cluster.write(0, numbers(0..1000));
@@ -50,7 +50,7 @@ async fn reading_goes_on_after_the_stream_breaks_without_gap_or_repetition() {
     assert!(cluster.state.lock().consume.is_empty(), "all of it happened");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_new_leader_is_followed() {
     let cluster = Cluster::start(2, 1).await;
     cluster.write(0, numbers(0..100));
@@ -64,7 +64,7 @@ async fn a_new_leader_is_followed() {
 
 /// The window is smaller than the data, so credit must be returned. A reader in a rack reads
 /// from the follower there, falls back to the leader when that fails, and misses nothing.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_follower_in_the_rack_is_read_from() {
     let cluster = Cluster::start(3, 1).await;
     cluster.write(0, numbers(0..1000));
@@ -90,7 +90,7 @@ async fn a_follower_in_the_rack_is_read_from() {
     assert_eq!(cluster.state.lock().consumed_from, [(1, false)]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn credit_is_given_back() {
     let cluster = Cluster::start(1, 1).await;
     cluster.write(0, numbers(0..1000));
@@ -100,7 +100,7 @@ async fn credit_is_given_back() {
     assert!(cluster.state.lock().credit_messages > 10);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_offset_out_of_range_is_the_callers_to_handle() {
     let cluster = Cluster::start(1, 1).await;
     let error = ApiError::new(R::OffsetOutOfRange, "10 to 20").with("log_start_offset", 10);
@@ -111,7 +111,7 @@ async fn an_offset_out_of_range_is_the_callers_to_handle() {
 }
 
 /// A batch damaged in transit is read again after the error.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_cannot_be_read_is_not_left_out() {
     let cluster = Cluster::start(1, 1).await;
     cluster.write(0, numbers(0..100));
@@ -122,7 +122,7 @@ async fn what_cannot_be_read_is_not_left_out() {
     assert_eq!(read_all(reader.read_until(100)).await, (0..100).collect::<Vec<_>>());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn without_a_leader_reading_gives_up_after_its_time() {
     let cluster = Cluster::start(1, 1).await;
     let options =
@@ -138,7 +138,7 @@ async fn without_a_leader_reading_gives_up_after_its_time() {
 }
 
 /// A new leader does not know its high watermark at first.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn offset_not_available_is_asked_again() {
     let cluster = Cluster::start(1, 1).await;
     cluster.write(0, numbers(0..3));
@@ -149,7 +149,7 @@ async fn offset_not_available_is_asked_again() {
     assert_eq!(end, 3);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn fetch_reads_once() {
     let cluster = Cluster::start(1, 1).await;
     cluster.write(0, numbers(0..3));
@@ -162,7 +162,7 @@ async fn fetch_reads_once() {
 }
 
 /// A reader at the end waits for new records.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_is_produced_is_consumed() {
     let cluster = Cluster::start(1, 1).await;
     let client = cluster.client().await;

@@ -3,8 +3,9 @@
 use crate::consumer::group::coordinator::CoordinatorLink;
 use crate::consumer::group::member::LEAVE_PATIENCE;
 use crate::consumer::group::reset_position::begin;
-use crate::consumer::tests::{cluster, event, member, next, partition, read, until};
+use crate::consumer::tests::{cluster, event, member, next, partition, read};
 use crate::consumer::{ConsumerError, ConsumerEvent, StartPosition};
+use crate::testing::time::until;
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason as R;
 use std::collections::BTreeMap;
@@ -13,7 +14,7 @@ use tokio::time::timeout;
 
 /// As in a rolling deployment: a second member has joined, and the first is asked to release a
 /// partition, but is closed before it polls again.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn who_is_closed_while_partitions_move_gives_them_back() {
     let cluster = cluster(2, 10).await;
     let first = member(&cluster).await.build().await.expect("built");
@@ -25,7 +26,7 @@ async fn who_is_closed_while_partitions_move_gives_them_back() {
     assert_eq!(cluster.state.lock().coordinator.members("billing"), [second.member_id()]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_static_member_keeps_its_partitions_while_it_is_away() {
     let cluster = cluster(1, 100).await;
     let named = || async { member(&cluster).await.instance_id("first") };
@@ -37,7 +38,7 @@ async fn a_static_member_keeps_its_partitions_while_it_is_away() {
     assert_eq!(next(&consumer).await.offset, 9);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn who_cannot_commit_leaves_nevertheless() {
     let cluster = cluster(1, 11).await;
     let consumer = member(&cluster).await.build().await.expect("built");
@@ -51,7 +52,7 @@ async fn who_cannot_commit_leaves_nevertheless() {
 }
 
 /// The committed offset arrives after the application has already sought elsewhere.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_seek_holds_whenever_the_group_says_where_it_is() {
     let cluster = cluster(1, 100).await;
     cluster.held.send_replace(Some(1));
