@@ -90,6 +90,7 @@ mod tests {
             segment_ms: 7,
             index_interval_bytes: 1,
             extends_checkpoints: true,
+            writes_checksums: true,
             journals_epochs: true,
             max_index_entries: LogConfig::default().max_index_entries,
             timestamp_type: TimestampType::LogAppendTime,

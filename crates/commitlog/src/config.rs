@@ -33,6 +33,8 @@ pub struct LogConfig {
     pub max_index_entries: u32,
     /// Whether recovery points and producer snapshots have version 2.
     pub extends_checkpoints: bool,
+    /// Whether the checksums of indexes may be stored.
+    pub writes_checksums: bool,
     /// `message.timestamp.type`.
     pub timestamp_type: TimestampType,
     /// `cleanup.policy`.
@@ -141,6 +143,7 @@ impl Default for LogConfig {
             index_interval_bytes: 4096,
             max_index_entries: 10 * 1024 * 1024 / 8,
             extends_checkpoints: true,
+            writes_checksums: true,
             timestamp_type: TimestampType::CreateTime,
             cleanup: Cleanup { delete: true, compact: false },
             retention_ms: Some(7 * DAY_MS),

@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 
 /// The newest record version of each level, starting with level 1. A new record version gets a
-/// new entry, unless no release contains the last entry yet. A level that only changes the
-/// coordinators' records repeats the previous version.
-const NEWEST_VERSIONS: [u8; 7] = [6, 9, 10, 12, 13, 14, 15];
+/// new entry, unless no release contains the last entry yet. A level that only changes other
+/// formats repeats the previous version.
+const NEWEST_VERSIONS: [u8; 8] = [6, 9, 10, 12, 13, 14, 15, 15];
 
 /// A feature level of a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -110,6 +110,9 @@ impl FeatureLevel {
 
     /// From this level on, the schema registry accepts changes, and topics can validate records.
     pub const SCHEMAS: Self = Self(7);
+
+    /// From this level on, logs store the checksums of their indexes.
+    pub const INDEX_CHECKSUMS: Self = Self(8);
 
     /// The newest level that this release supports.
     #[expect(clippy::cast_possible_truncation, reason = "a handful")]

@@ -232,6 +232,7 @@ fn settle(context: &Arc<Context>, image: &Image, id: PartitionId, start: Option<
         key_index,
         journals_epochs: image.feature_level >= FeatureLevel::LARGE_DISKS,
         extends_checkpoints: image.feature_level >= FeatureLevel::LARGE_DISKS,
+        writes_checksums: image.feature_level >= FeatureLevel::INDEX_CHECKSUMS,
         tracks_purges: image.feature_level >= FeatureLevel::LOSS_TRACKING,
         keeps_tombstones: partition.isr.len() < partition.replicas.len(),
         ..log_config(&topic.config)

@@ -92,7 +92,13 @@ struct State {
 
 fn open_engine(dir: &MetadataDir) -> Result<Log, LogError> {
     let cleanup = Cleanup { delete: false, compact: false };
-    let config = LogConfig { segment_bytes: SEGMENT_BYTES, cleanup, ..LogConfig::default() };
+    let config = LogConfig {
+        segment_bytes: SEGMENT_BYTES,
+        cleanup,
+        // This log is opened before the feature level is known.
+        writes_checksums: false,
+        ..LogConfig::default()
+    };
     Ok(Log::open(&dir.shared, &dir.join(LOG), config, OpenMode::Recover)?.0)
 }
 

@@ -115,6 +115,7 @@ prop_compose! {
             index_interval_bytes,
             max_index_entries,
             extends_checkpoints: point_format > 100,
+            writes_checksums: point_format > 200,
             timestamp_type: if append_time {
                 TimestampType::LogAppendTime
             } else {
