@@ -104,7 +104,7 @@ fn kind_name(kind: FileKind) -> &'static str {
         FileKind::KeyIndex => "key index",
         FileKind::SegmentSizes => "sizes of compacted segments",
         FileKind::RecoveryPoint => "recovery point",
-        FileKind::TxnChecksum => "checksum of aborted transactions",
+        FileKind::Checksums(_) => "checksums of indexes",
         FileKind::Suspect => "marker of a possible loss",
         FileKind::Leftover => "leftover",
         FileKind::Unknown => "unknown",

@@ -3,8 +3,8 @@
 use super::files::FileKind;
 use super::item::Item;
 use crate::checkpoint;
-use crate::log::RecoveryPoint;
 use crate::log::epochs::Epochs;
+use crate::log::{RecoveryPoint, covered_size, snapshots};
 use crate::producers::Producers;
 use crate::vfs::Vfs;
 use std::path::Path;
@@ -26,8 +26,7 @@ pub(super) fn read(
             epochs.iter().map(|(epoch, start)| Item::Epoch { epoch, start }).collect()
         }
         FileKind::Snapshot(at) => {
-            let state = Producers::decode(&bytes, at).map_err(|error| error.to_string())?;
-            producers(&state).collect()
+            producers(&snapshots::decode(Ok(Some(bytes)), at)?.producers).collect()
         }
         FileKind::RecoveryPoint => {
             let point = RecoveryPoint::decode(&bytes).ok_or("not a recovery point")?;
@@ -35,6 +34,10 @@ pub(super) fn read(
             let point_item = Item::RecoveryPoint { segment, at, offset };
             std::iter::once(point_item).chain(producers(&point.producers)).collect()
         }
+        FileKind::Checksums(_) => vec![Item::Text(match covered_size(&bytes) {
+            Some(size) => format!("covers the first {size} bytes of its segment"),
+            None => "is from an earlier release, and is ignored".to_owned(),
+        })],
         _ => vec![Item::Text(String::from_utf8(bytes).map_err(|_| "not text")?)],
     };
     Ok(Some(items))

@@ -1,6 +1,6 @@
 //! The kinds of files in a log's directory, by name.
 
-use crate::log::SwapName;
+use crate::log::{INDEX_CHECKSUMS, SwapName, TXN_CHECKSUMS};
 use ottla_proto::Offset;
 use std::collections::BTreeMap;
 
@@ -25,8 +25,8 @@ pub enum FileKind {
     Cleaner,
     /// The recovery point of the last segment.
     RecoveryPoint,
-    /// The checksum of a transaction index.
-    TxnChecksum,
+    /// The checksums of the indexes of the segment of that name.
+    Checksums(Offset),
     /// The sizes of the compacted segments.
     SegmentSizes,
     /// How far compaction has removed tombstones and markers.
@@ -75,7 +75,7 @@ impl FileKind {
             "index" => Self::OffsetIndex(base),
             "timeindex" => Self::TimeIndex(base),
             "txnindex" => Self::TxnIndex(base),
-            "txncrc" => Self::TxnChecksum,
+            INDEX_CHECKSUMS | TXN_CHECKSUMS => Self::Checksums(base),
             "snapshot" => Self::Snapshot(base),
             crate::log::segment::UNVERIFIED => Self::Suspect,
             _ => Self::Unknown,

@@ -17,7 +17,7 @@ pub(super) fn time_entry(entry: [u8; 12]) -> (i64, u32) {
 }
 
 /// What happens to a false index.
-const REBUILT: &str = "rebuilt from the batches on first use";
+pub(super) const REBUILT: &str = "rebuilt from the batches on first use";
 
 /// The index files of one segment.
 pub(super) struct Indexes {
@@ -36,7 +36,8 @@ pub(super) struct Indexes {
 }
 
 impl Indexes {
-    /// Opens the existing files. `finished`: every index must exist and be whole.
+    /// Opens the existing files. `finished`: every index must exist and be whole. Checksums say that
+    /// more exactly.
     pub(super) fn open(
         vfs: &dyn Vfs,
         log: &Path,

@@ -1,7 +1,8 @@
 //! One pass over everything in a log's directory.
 
+use super::aborted::AbortedCheck;
 use super::files::{FileKind, segments};
-use super::indexes::Indexes;
+use super::indexes::{self, Indexes};
 use super::origin::Origin;
 use super::problem::{Problems, Severity};
 use super::scan::{Found, Scan, check_records};
@@ -11,7 +12,8 @@ use crate::log::epochs::Epochs;
 use crate::log::keys::verify_run;
 use crate::log::segment::log_path;
 use crate::log::{
-    CLEANER_FILE, EPOCHS_FILE, MAX_SEGMENT_BYTES, RECOVERY_POINT_FILE, START_FILE, snapshots,
+    CLEANER_FILE, EPOCHS_FILE, HORIZON_FILE, IndexFiles, MAX_SEGMENT_BYTES, RECOVERY_POINT_FILE,
+    RecoveryPoint, SIZES_FILE, START_FILE, snapshots, verify_checksums,
 };
 use crate::vfs::{Vfs, VfsFile};
 use crate::{LogError, checkpoint};
@@ -221,11 +223,40 @@ impl<'a> Look<'a> {
         self.next = Some(base);
         // A swap file has no indexes.
         let finished = is_whole_log && next_base.is_some() && path == log_path(self.dir, base);
-        let mut indexes = Indexes::open(self.vfs, &path, base, finished, &mut self.problems);
-        self.walk(Segment { path: &path, file: &*file, size, base, next_base }, &mut indexes)
+        let point = next_base.is_none().then(|| self.recovery_point()).flatten();
+        let recovered = point.as_ref().and_then(RecoveryPoint::sparse_checksums);
+        let checked =
+            verify_checksums(IndexFiles { vfs: self.vfs, log: &path }, (&*file, size), recovered);
+        let is_required = finished && !checked.covers_sparse_indexes;
+        let mut indexes = Indexes::open(self.vfs, &path, base, is_required, &mut self.problems);
+        let aborted =
+            AbortedCheck::open(self.vfs, &path, base).filter(|_| !checked.covers_txn_index);
+        self.walk(
+            Segment { path: &path, file: &*file, size, base, next_base },
+            &mut indexes,
+            aborted,
+        )?;
+        // The comparison with the batches is more precise, if it has found the same file.
+        for (path, error) in checked.failures {
+            if self.problems.0.iter().all(|problem| problem.path != path) {
+                self.problems.add(&path, 0, Severity::Derived, error, indexes::REBUILT);
+            }
+        }
+        Ok(())
     }
 
-    fn walk(&mut self, segment: Segment<'_>, indexes: &mut Indexes) -> Result<(), LogError> {
+    fn recovery_point(&self) -> Option<RecoveryPoint> {
+        RecoveryPoint::decode(
+            &checkpoint::read(self.vfs, &self.dir.join(RECOVERY_POINT_FILE)).ok()??,
+        )
+    }
+
+    fn walk(
+        &mut self,
+        segment: Segment<'_>,
+        indexes: &mut Indexes,
+        mut aborted: Option<AbortedCheck>,
+    ) -> Result<(), LogError> {
         let Segment { path, file, size, base, next_base } = segment;
         let mut scan = Scan::new(path, file, size);
         loop {
@@ -234,11 +265,15 @@ impl<'a> Look<'a> {
                 Ok(Some(Found::Batch { header, position, bytes })) => {
                     if self.batch(&segment, &header, position, &bytes) {
                         indexes.batch(&header, position, &mut self.problems);
+                        aborted =
+                            aborted.and_then(|it| it.batch(&header, &bytes, &mut self.problems));
                     } else {
+                        aborted = None;
                         indexes.skip(position);
                     }
                 }
                 Ok(Some(Found::Bad { header, position, torn, reason })) => {
+                    aborted = None;
                     indexes.skip(position);
                     let has_resumed = header.is_some()
                         || resume(&mut scan, indexes)?
@@ -258,6 +293,10 @@ impl<'a> Look<'a> {
                 }
                 Err(error) => return Err(error),
             }
+        }
+        // The indexes of a running log may have been read after it has grown.
+        if self.owner != Owner::Running || file.len().is_ok_and(|len| len == size) {
+            aborted.into_iter().for_each(|aborted| aborted.end(&mut self.problems));
         }
         if self.owner != Owner::Running || next_base.is_some() {
             indexes.end(&mut self.problems);
@@ -381,6 +420,8 @@ impl<'a> Look<'a> {
     fn check_hints(&mut self) {
         let hints = [
             (CLEANER_FILE, "the whole log counts as not compacted"),
+            (HORIZON_FILE, "everything that is compacted counts as purged"),
+            (SIZES_FILE, "an outdated compacted segment is found only by the scrubber"),
             (RECOVERY_POINT_FILE, "after a crash all of the last segment is read"),
         ];
         for (name, outcome) in hints {

@@ -5,6 +5,7 @@
 //!
 //! Not its job: repairs, and the format of the output.
 
+mod aborted;
 mod checkpoints;
 mod data_dir;
 mod dump;

@@ -1,19 +1,20 @@
 //! Aborted transactions of an open log: how far readers of committed transactions may read,
 //! and what they skip.
 //!
-//! Not its job: the index files (`txn_index.rs`), and the state of transactions
+//! Not its job: the index files (`index/aborted.rs`), and the state of transactions
 //! (`producers/`).
 
+use super::index::{Extent, TxnIndex};
 use super::segment::Segment;
 use super::snapshots::{self, Restored};
-use super::txn_index::TxnIndex;
 use super::{Log, Slot};
 use crate::LogError;
+use crate::error::Retired;
 use crate::producers::{AbortedTxn, Step};
-use crate::vfs::Vfs;
+use crate::vfs::VfsFile;
 use ottla_proto::Offset;
 use std::io;
-use std::path::Path;
+use std::sync::Arc;
 
 impl Log {
     /// The last stable offset for a high watermark: the first record of a transaction that is
@@ -70,8 +71,6 @@ impl Log {
         from: Offset,
         upper: Offset,
     ) -> Result<Vec<AbortedTxn>, LogError> {
-        let (vfs, interval) = (self.vfs(), self.config().index_interval_bytes);
-        let start = self.bounds().start;
         let mut found = Vec::new();
         for at in first..slots.len() {
             let segment = &slots[at].segment;
@@ -82,41 +81,93 @@ impl Log {
             if let Some(next) = slots.get(at + 1) {
                 self.check_complete(&slots[at], next.segment.base)?;
             }
-            let mut index = segment.aborted.lock();
-            let before = found.len();
-            let searched = index
-                .load(vfs, &segment.file)
-                .and_then(|()| index.find(vfs, from, upper, &mut found));
-            let complete = match searched {
-                Ok(complete) => complete,
-                // A segment from before the log's first transaction has no index, and needs no scan.
-                Err(error)
-                    if error.kind() == io::ErrorKind::NotFound
-                        && !index.detached
-                        && slots
-                            .get(at + 1)
-                            .is_some_and(|next| self.has_no_transactions_before(&next.segment)) =>
-                {
-                    *index = TxnIndex::empty(&segment.path);
-                    false
-                }
-                Err(error) => {
-                    let error = segment.check_rebuildable(error)?;
-                    found.truncate(before);
-                    if rebuild(vfs, &self.dir, &slots[..=at], start, interval, &mut index, &error)?
-                    {
-                        self.lose_producers();
-                    }
-                    index
-                        .find(vfs, from, upper, &mut found)
-                        .map_err(|error| LogError::io("read", &segment.path, error))?
-                }
-            };
-            if complete {
+            let files = segment.index_files(self.vfs());
+            let search =
+                |index: &mut TxnIndex| index.find(files, segment.base, (from, upper), &mut found);
+            if self.with_aborted(&slots[at], search)? {
                 break;
             }
         }
         self.check_producers().map(|()| found)
+    }
+
+    /// Checks every entry of a segment's index, and rebuilds it unless it is complete.
+    pub(super) fn scrub_aborted(&self, slot: &Slot) -> Result<(), LogError> {
+        let segment = &slot.segment;
+        self.with_aborted(slot, |index| match index.covers(segment.base) {
+            true => index.verify(segment.index_files(self.vfs()), &segment.file),
+            false => Err(io::Error::other("it has no checksums")),
+        })
+    }
+
+    /// Runs `read`, and again after a rebuild if it fails.
+    fn with_aborted<T>(
+        &self,
+        Slot { segment, size }: &Slot,
+        mut read: impl FnMut(&mut TxnIndex) -> io::Result<T>,
+    ) -> Result<T, LogError> {
+        let files = segment.index_files(self.vfs());
+        let mut index = segment.aborted.lock();
+        let reason = match index.load(files, &segment.file, *size).and_then(|()| read(&mut index)) {
+            Ok(found) => return Ok(found),
+            Err(error) => segment.check_rebuildable(error)?,
+        };
+        // An incomplete index still serves the readers of later offsets during the rebuild.
+        if index.covers(segment.base) {
+            index.forget();
+        }
+        drop(index);
+        self.rebuild_aborted(segment, &reason)?;
+        read(&mut segment.aborted.lock())
+            .map_err(|error| LogError::io("read", &segment.path, error))
+    }
+
+    /// Completes a segment's index. Markers can be appended while most of the segment is read.
+    fn rebuild_aborted(&self, segment: &Arc<Segment>, reason: &io::Error) -> Result<(), LogError> {
+        let _rebuilding = segment.rebuilding_aborted.lock();
+        if segment.aborted.lock().covers(segment.base) {
+            return Ok(());
+        }
+        let (vfs, interval) = (self.vfs(), self.config().index_interval_bytes);
+        let (start, generation) = (self.bounds().start, self.state.read().generation);
+        let current = || {
+            let state = self.state.read();
+            let at = state.slot_of(segment.base);
+            match state.generation == generation && Arc::ptr_eq(&state.slots[at].segment, segment) {
+                true => Ok((state.slots.clone(), at)),
+                false => Err(LogError::io("read", &segment.path, io::Error::other(Retired))),
+            }
+        };
+        let (slots, at) = current()?;
+        if slots.get(at + 1).is_some_and(|next| self.has_no_transactions_before(&next.segment)) {
+            segment.aborted.lock().replace(TxnIndex::empty());
+            return Ok(());
+        }
+        tracing::info!(path = %segment.path.display(), %reason, "rebuilding the aborted transactions");
+        let Restored { mut producers, is_partial, .. } =
+            snapshots::state_at(vfs, &self.dir, &slots[..=at], start, segment.base, interval)?;
+        let mut rebuilt = TxnIndex::empty();
+        let mut replay = |slot: &Slot, from| {
+            let note = &mut |entry| rebuilt.note(entry);
+            snapshots::replay(vfs, slot, start, from..Offset::MAX, interval, &mut producers, note)
+                .inspect_err(|error| _ = current().is_ok() && self.note_corruption(error))
+        };
+        let next = replay(&slots[at], segment.base)?;
+        let mut index = segment.aborted.lock();
+        let slot = current().map(|(slots, at)| slots[at].clone())?;
+        if slot.size > slots[at].size {
+            replay(&slot, next)?;
+        }
+        // A repair of the producer state may have replaced the index meanwhile.
+        if !index.covers(segment.base) {
+            if is_partial {
+                self.lose_producers();
+            }
+            index.replace(rebuilt);
+            drop(index);
+            segment.report_index_write(self.write_aborted(&slot));
+        }
+        Ok(())
     }
 
     fn has_no_transactions_before(&self, segment: &Segment) -> bool {
@@ -138,7 +189,8 @@ impl Log {
             return Ok(());
         }
         let segment = &slot.segment;
-        segment.aborted.lock().flush(self.vfs()).map_err(|error| self.txn_error(segment, error))
+        let flushed = segment.aborted.lock().flush(segment.index_files(self.vfs()));
+        flushed.map_err(|error| self.txn_error(segment, error))
     }
 
     pub(super) fn txn_error(&self, segment: &Segment, error: io::Error) -> LogError {
@@ -147,46 +199,28 @@ impl Log {
     }
 
     /// Makes the index of aborted transactions durable before the next segment begins.
-    pub(super) fn seal_aborted(&self, finished: &Segment) -> Result<(), LogError> {
-        if !self.state.read().producers.has_seen_transactions() {
-            return Ok(());
-        }
-        let sealed = finished.aborted.lock().seal(self.vfs(), &finished.file);
-        sealed.map_err(|error| self.txn_error(finished, error))
+    pub(super) fn seal_aborted(&self, finished: &Slot) -> Result<(), LogError> {
+        let written = self.write_aborted(finished);
+        let synced = written.and_then(|files| files.iter().try_for_each(|file| file.sync_data()));
+        synced.map_err(|error| self.txn_error(&finished.segment, error))
     }
-}
 
-/// Rebuilds the index of aborted transactions of the last of `slots`. Returns true if the producer
-/// state before it is partial, so that the index may be wrong.
-pub(super) fn rebuild(
-    vfs: &dyn Vfs,
-    dir: &Path,
-    slots: &[Slot],
-    log_start: Offset,
-    interval: u32,
-    index: &mut TxnIndex,
-    why: &io::Error,
-) -> Result<bool, LogError> {
-    let Some(slot) = slots.last() else { return Ok(false) };
-    let segment = &slot.segment;
-    tracing::info!(path = %segment.path.display(), %why, "rebuilding the aborted transactions");
-    let Restored { mut producers, is_partial, .. } =
-        snapshots::state_at(vfs, dir, slots, log_start, segment.base, interval)?;
-    let mut rebuilt = TxnIndex::empty(&segment.path);
-    let mut note = |entry| rebuilt.note(entry);
-    let offsets = segment.base..Offset::MAX;
-    snapshots::replay(vfs, slot, log_start, offsets, interval, &mut producers, &mut note)?;
-    rebuilt.detached = index.detached;
-    *index = rebuilt;
-    // It is derived data: if the write fails, it stays in memory.
-    if !index.detached
-        && let Err(error) = index.seal(vfs, &segment.file)
-    {
-        tracing::warn!(
-            path = %segment.path.display(),
-            %error,
-            "failed to write the aborted transaction index"
-        );
+    /// Writes a segment's index with its checksums, if the log needs one. Returns the changed files.
+    pub(super) fn write_aborted(&self, slot: &Slot) -> io::Result<Vec<Arc<dyn VfsFile>>> {
+        let mut index = slot.segment.aborted.lock();
+        if !self.state.read().producers.has_seen_transactions() || index.is_sealed_at(slot.size) {
+            return Ok(Vec::new());
+        }
+        // Entries that were derived from a partial state may be wrong.
+        let extent = self.extent_of(slot).filter(|_| !self.has_lost_producers());
+        index.seal(slot.segment.index_files(self.vfs()), extent)
     }
-    Ok(is_partial)
+
+    /// What the checksums of a segment's index cover, if they may be stored.
+    pub(super) fn extent_of(&self, Slot { segment, size }: &Slot) -> Option<Extent> {
+        let config = Some(self.config()).filter(|config| config.writes_checksums)?;
+        let (last, position) =
+            segment.last_batch(self.vfs(), *size, config.index_interval_bytes).ok()??;
+        Some(Extent::ending_with(&last, position))
+    }
 }

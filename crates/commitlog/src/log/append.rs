@@ -322,7 +322,7 @@ impl Log {
         // Others hold this lock during I/O.
         let mut index = slot.segment.index.try_lock()?;
         if !slot.segment.file.has_space(slot.size + size as u64)
-            || slot.is_full(config, (index.len(), Some(index.first_timestamp()?)), size, headers)
+            || slot.is_full(config, (index.len(), Some(index.first_timestamp?)), size, headers)
         {
             return None;
         }

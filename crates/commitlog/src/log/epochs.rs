@@ -1,13 +1,13 @@
 //! The start offset of each leader epoch: Kafka's `leader-epoch-checkpoint`.
 //!
-//! A text file: the version (0), the number of entries, then one `epoch start-offset` per
-//! line. Epochs and offsets strictly increase, so every entry but the last has records. Rules:
+//! A text file: the version, the number of entries, one `epoch start-offset` per line, and in
+//! version 1 a checksum. Epochs and offsets strictly increase, so every entry but the last has records. Rules:
 //! KIP-101, KIP-279, KAFKA-10706, KAFKA-16541.
 
 use super::EPOCHS_FILE;
-use crate::LogError;
 use crate::checkpoint::{self, CheckpointError};
 use crate::vfs::Vfs;
+use crate::{LogConfig, LogError};
 use ottla_proto::{LeaderEpoch, Offset};
 use std::path::Path;
 
@@ -128,24 +128,29 @@ impl Epochs {
         covering.map(|(epoch, _)| epoch) == Some(first) && changes.eq(seen.0.iter().skip(1))
     }
 
-    pub(crate) fn encode(&self) -> String {
-        let mut text = format!("0\n{}\n", self.0.len());
+    /// The contents of the file, in the newest version that the log may write.
+    pub(crate) fn encode_for(&self, config: &LogConfig) -> Vec<u8> {
+        self.encode(config.writes_checksums).into_bytes()
+    }
+
+    pub(crate) fn encode(&self, has_checksum: bool) -> String {
+        let mut text = format!("{}\n{}\n", u8::from(has_checksum), self.0.len());
         for (epoch, start) in &self.0 {
             text.push_str(&format!("{epoch} {start}\n"));
+        }
+        if has_checksum {
+            text.push_str(&format!("{:08x}\n", crc32c::crc32c(text.as_bytes())));
         }
         text
     }
 
     /// `None` for anything but the exact output of [`Epochs::encode`].
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
-        let text = std::str::from_utf8(bytes).ok()?;
-        let mut lines = text.lines();
-        if lines.next()? != "0" {
-            return None;
-        }
+        let mut lines = std::str::from_utf8(bytes).ok()?.lines();
+        let has_checksum = lines.next()? == "1";
         let count: usize = lines.next()?.parse().ok()?;
         let mut entries: Vec<(LeaderEpoch, Offset)> = Vec::new();
-        for line in lines {
+        for line in lines.take(count) {
             let (epoch, start) = line.split_once(' ')?;
             let next = (LeaderEpoch(epoch.parse().ok()?), start.parse().ok()?);
             if entries.last().is_some_and(|last| last.0 >= next.0 || last.1 >= next.1) {
@@ -153,8 +158,7 @@ impl Epochs {
             }
             entries.push(next);
         }
-        let epochs = Self(entries);
-        (epochs.0.len() == count && epochs.encode().as_bytes() == bytes).then_some(epochs)
+        Some(Self(entries)).filter(|epochs| epochs.encode(has_checksum).as_bytes() == bytes)
     }
 }
 
@@ -178,7 +182,7 @@ mod tests {
     #[test]
     fn kafkas_text() {
         let text = "0\n2\n1 0\n7 42\n";
-        assert_eq!(epochs(&[(1, 0), (7, 42)]).encode(), text);
+        assert_eq!(epochs(&[(1, 0), (7, 42)]).encode(false), text);
         assert_eq!(Epochs::decode(text.as_bytes()), Some(epochs(&[(1, 0), (7, 42)])));
         for bad in [
             "",
@@ -196,6 +200,18 @@ mod tests {
             "\u{0}\u{0}",
         ] {
             assert_eq!(Epochs::decode(bad.as_bytes()), None, "{bad:?}");
+        }
+    }
+
+    #[test]
+    fn the_checksum_reveals_any_flipped_bit() {
+        let known = epochs(&[(1, 0), (7, 42)]);
+        let text = known.encode(true).into_bytes();
+        assert_eq!(Epochs::decode(&text), Some(known));
+        for bit in 0..8 * text.len() {
+            let mut damaged = text.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            assert_eq!(Epochs::decode(&damaged), None, "bit {bit}");
         }
     }
 

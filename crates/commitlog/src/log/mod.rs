@@ -8,8 +8,9 @@
 //!   that the other saw lost;
 //! - `shape`: one replacement or removal of finished segments at a time;
 //! - `points`: one recovery point is written at a time, and none while the log is cut;
-//! - a segment's `aborted`: makes a marker and the transaction that it aborts visible
-//!   together;
+//! - a segment's `rebuilding_aborted`, then its `aborted`, which makes a marker and the transaction
+//!   that it aborts visible together;
+//! - a segment's `rebuilding_index`, then its `index`;
 //! - the two locks of a `SegmentFile`;
 //! - `state`: what readers see. Held for moments, never during I/O.
 //!
@@ -57,6 +58,7 @@ mod rewind;
 mod roll;
 mod salvage;
 mod scrub;
+mod scrub_derived;
 pub(crate) mod segment;
 pub(crate) mod segment_file;
 pub(crate) mod snapshots;
@@ -65,7 +67,6 @@ mod tiering;
 mod times;
 mod torn;
 mod truncate;
-mod txn_index;
 pub(crate) mod walk;
 
 #[cfg(test)]
@@ -80,6 +81,9 @@ pub use compact::{Cleaner, Compacted, CompactionEnd, DEFAULT_KEY_MAP_BYTES, Dirt
 pub(crate) use evidence::{PRODUCERS_LOST_FILE, SUSPECT_FILE, TAIL_LOST_FILE};
 pub use held::Held;
 pub use holes::Salvaged;
+pub(crate) use index::{
+    INDEX_CHECKSUMS, IndexFiles, TXN_CHECKSUMS, covered_size, verify_checksums,
+};
 pub use opening::{Expected, Recovery};
 pub use producer_state::Placement;
 pub use recovery_point::write_recovery_points;
@@ -247,6 +251,12 @@ impl State {
         self.slots.partition_point(|slot| slot.segment.base <= offset).saturating_sub(1)
     }
 
+    /// The same segment with its present size, unless it was removed or replaced.
+    fn current(&self, slot: &Slot) -> Option<Slot> {
+        let current = &self.slots[self.slot_of(slot.segment.base)];
+        Arc::ptr_eq(&current.segment, &slot.segment).then(|| current.clone())
+    }
+
     /// Readers share the list, which may be long. It is copied only if it changes meanwhile.
     fn slots_mut(&mut self) -> &mut Vec<Slot> {
         Arc::make_mut(&mut self.slots)
@@ -382,7 +392,7 @@ impl Log {
         self.anchor(writer)?;
         let path = self.dir.join(EPOCHS_FILE);
         writer.epochs_stale = true;
-        write_plain_atomically(self.vfs(), &path, epochs.encode().as_bytes())
+        write_plain_atomically(self.vfs(), &path, &epochs.encode_for(&self.config()))
             .map_err(|error| self.offline_unless_full(LogError::io("write", &path, error)))?;
         (writer.epochs_stale, writer.epoch_begun) = (false, false);
         Ok(())
@@ -457,20 +467,25 @@ impl Log {
     /// headers for. A log that never held anything writes nothing, since the next start must
     /// not take its directory for durable.
     fn write_out(&self, writer: &Writer) {
-        let (segment, epochs) = {
+        if !writer.anchored {
+            return;
+        }
+        let (active, epochs) = {
             let state = self.state.read();
-            let owed = writer.epochs_stale && writer.anchored;
-            let stale = owed.then(|| state.epochs.encode());
-            (Arc::clone(&state.active().segment), stale)
+            (state.active().clone(), writer.epochs_stale.then(|| state.epochs.clone()))
         };
         let path = self.dir.join(EPOCHS_FILE);
         if let Some(epochs) = epochs
-            && let Err(error) = write_plain_atomically(self.vfs(), &path, epochs.as_bytes())
+            && let Err(error) =
+                write_plain_atomically(self.vfs(), &path, &epochs.encode_for(&self.config()))
         {
             tracing::warn!(path = %path.display(), %error, "failed to write the leader epochs");
         }
-        self.close_producers(&segment);
-        segment.report_index_write(segment.index.lock().flush(self.vfs()));
+        let segment = &active.segment;
+        segment.report_index_write(segment.index.lock().flush(segment.index_files(self.vfs())));
+        self.store_checksums(segment);
+        segment.report_index_write(self.write_aborted(&active));
+        self.close_producers(segment);
     }
 }
 

@@ -1,10 +1,9 @@
 //! The producers' state while a log is opened: restored from a snapshot, updated by the scan,
 //! and made to match the log's end.
 
-use super::aborted::rebuild;
+use super::index::TxnIndex;
 use super::segment::Segment;
-use super::txn_index::TxnIndex;
-use super::{evidence, snapshots};
+use super::{Slot, evidence, snapshots};
 use crate::LogError;
 use crate::format::BatchHeader;
 use crate::log::opening::Opening;
@@ -45,13 +44,6 @@ impl Opening<'_> {
         }
     }
 
-    /// Before a segment is scanned: clears its index of aborted transactions, which the scan
-    /// rebuilds.
-    pub(super) fn begin_segment(&self, segment: &Segment) -> Result<(), LogError> {
-        let cleared = segment.aborted.lock().clear(self.vfs);
-        cleared.map_err(|error| LogError::io("remove", &segment.path, error))
-    }
-
     /// Updates the state by a scanned batch.
     pub(super) fn note_producer(&mut self, segment: &Segment, header: &BatchHeader, bytes: &[u8]) {
         let step = snapshots::step_of(header, || Bytes::copy_from_slice(bytes));
@@ -61,18 +53,11 @@ impl Opening<'_> {
             None
         });
         if let Some(aborted) = step.and_then(|step| producers.apply(&step)) {
-            segment.aborted.lock().note_in_bulk(self.vfs, aborted);
-        }
-    }
-
-    /// After a segment was scanned.
-    pub(super) fn end_segment(&self, segment: &Segment) {
-        if let Err(error) = segment.aborted.lock().flush(self.vfs) {
-            tracing::warn!(
-                path = %segment.path.display(),
-                %error,
-                "failed to write the aborted transaction index"
-            );
+            let mut index = segment.aborted.lock();
+            index.note(aborted);
+            if index.is_flush_due() {
+                segment.report_index_write(index.flush(segment.index_files(self.vfs)));
+            }
         }
     }
 
@@ -112,25 +97,21 @@ impl Opening<'_> {
             self.keep_rebuilt(end, &restored.producers);
             snapshot = Some(end);
         }
-        self.load_aborted(&restored.producers, interval)?;
+        self.load_aborted(&restored.producers, end)?;
         Ok((restored.producers, snapshot))
     }
 
     /// Loads the active segment's index, since new entries follow those in it.
-    fn load_aborted(&self, producers: &Producers, interval: u32) -> Result<(), LogError> {
-        let Some(slot) = self.slots.last() else { return Ok(()) };
-        let mut index = slot.segment.aborted.lock();
+    fn load_aborted(&self, producers: &Producers, end: Offset) -> Result<(), LogError> {
+        let Some(Slot { segment, size }) = self.slots.last() else { return Ok(()) };
+        let (mut index, files) = (segment.aborted.lock(), segment.index_files(self.vfs));
         if !producers.has_seen_transactions() {
-            *index = TxnIndex::empty(&slot.segment.path);
+            index.replace(TxnIndex::empty());
             return Ok(());
         }
-        let Err(why) = index.load(self.vfs, &slot.segment.file) else { return Ok(()) };
-        match rebuild(self.vfs, self.dir, &self.slots, self.start, interval, &mut index, &why) {
-            Err(LogError::Corrupt { .. }) if self.set_aside.is_some() => {
-                *index = TxnIndex::empty(&slot.segment.path);
-                self.note_partial(true)
-            }
-            is_partial => self.note_partial(is_partial?),
-        }
+        let loaded = index.load(files, &segment.file, *size);
+        loaded.map_err(|error| LogError::io("open an index", &segment.path, error))?;
+        index.cover_from(end);
+        Ok(())
     }
 }

@@ -196,7 +196,7 @@ impl<'a> Opening<'a> {
         epochs.raise_start(self.start);
         if recorded.as_ref() != Some(&epochs) && !(recorded.is_none() && epochs.last().is_none()) {
             let path = self.dir.join(EPOCHS_FILE);
-            write_plain_atomically(self.vfs, &path, epochs.encode().as_bytes())
+            write_plain_atomically(self.vfs, &path, &epochs.encode_for(&self.config))
                 .map_err(|error| LogError::io("write", &path, error))?;
         }
         Ok(epochs)
@@ -204,9 +204,8 @@ impl<'a> Opening<'a> {
 
     /// Whether the readable batches on both sides of the last changes of epoch agree with `epochs`.
     fn confirms_last_boundaries(&self, epochs: &Epochs, end: Offset) -> bool {
-        let confirmed = self.point.as_ref().filter(|point| {
-            point.extension.is_some_and(|it| it.boundaries_crc == epochs.boundaries_crc(point.next))
-        });
+        let confirmed = (self.point.as_ref())
+            .filter(|point| point.boundaries_crc == Some(epochs.boundaries_crc(point.next)));
         let from = self.start.max(confirmed.map_or(0, |point| point.next.saturating_sub(1)));
         epochs.last_boundaries(end).filter(|offset| *offset >= from).all(|offset| {
             let stored = self.stored_epoch(offset).ok().flatten();

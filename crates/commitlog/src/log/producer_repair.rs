@@ -4,7 +4,7 @@
 //! writes, `read_committed` reads, compaction and uploads fail.
 
 use super::evidence::{self, PRODUCERS_LOST_FILE};
-use super::txn_index::TxnIndex;
+use super::index::TxnIndex;
 use super::{Log, snapshots};
 use crate::LogError;
 use crate::producers::Producers;
@@ -69,7 +69,7 @@ impl Log {
             let _writer = end.is_none().then_some(writer);
             let segment = &slot.segment;
             let snapshot = self.encode_snapshot(&producers, &self.state.read().epochs, next);
-            let mut index = TxnIndex::empty(&segment.path);
+            let mut index = TxnIndex::empty();
             let mut note = |aborted| index.note(aborted);
             let reached = snapshots::replay(
                 vfs,
@@ -92,9 +92,11 @@ impl Log {
             let failed = |error| LogError::io("write", &self.dir, error);
             snapshots::write_durably(vfs, &self.dir, next, &snapshot).map_err(failed)?;
             let mut aborted = segment.aborted.lock();
-            *aborted = index;
-            aborted.seal(vfs, &segment.file).map_err(failed)?;
+            aborted.replace(index);
+            let files =
+                aborted.seal(segment.index_files(vfs), self.extent_of(&slot)).map_err(failed)?;
             drop(aborted);
+            files.iter().try_for_each(|file| file.sync_data()).map_err(failed)?;
             let Some(end) = end else {
                 self.state.write().producers = producers;
                 self.forget_recovery_point(0, 0)?;

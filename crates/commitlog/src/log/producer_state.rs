@@ -1,10 +1,9 @@
 //! The producers' state of an open log: checked before an append, updated after it, and
 //! rebuilt after a truncation.
 
-use super::aborted::rebuild;
+use super::index::TxnIndex;
 use super::segment::Segment;
 use super::snapshots;
-use super::txn_index::TxnIndex;
 use super::{Log, State};
 use crate::LogError;
 use crate::format::{FormatError, Premise, ValidBatch};
@@ -182,7 +181,8 @@ impl Log {
                 index.note(aborted);
             }
         }
-        match index.flush(self.vfs()).map_err(|error| self.txn_error(segment, error)) {
+        let flushed = index.flush(segment.index_files(self.vfs()));
+        match flushed.map_err(|error| self.txn_error(segment, error)) {
             // The entry waits in memory. The next marker is refused until it is written.
             Err(LogError::DiskFull { path }) => {
                 tracing::warn!(
@@ -241,14 +241,6 @@ impl Log {
     /// Before the log is closed: writes the state, so that a clean start need not rebuild it.
     /// `active` is the active segment.
     pub(super) fn close_producers(&self, active: &Segment) {
-        let has_index = self.state.read().producers.has_seen_transactions();
-        if has_index && let Err(error) = active.aborted.lock().seal(self.vfs(), &active.file) {
-            tracing::warn!(
-                path = %active.path.display(),
-                %error,
-                "failed to write the aborted transaction index"
-            );
-        }
         let (bytes, end, old) = {
             let state = self.state.read();
             let empty = state.slots.len() == 1 && state.active().size == 0;
@@ -299,9 +291,9 @@ impl Log {
         if let Some(gone) = gone {
             self.remove_snapshots(&[gone])?;
         }
-        if !seen {
-            // A segment of an earlier run may be active again, and has no file to load.
-            *segment.aborted.lock() = TxnIndex::empty(&segment.path);
+        match seen {
+            true => segment.aborted.lock().truncate(segment.index_files(self.vfs()), end),
+            false => segment.aborted.lock().replace(TxnIndex::empty()),
         }
         if untouched {
             return Ok(());
@@ -313,24 +305,6 @@ impl Log {
             self.lose_producers();
         }
         self.state.write().producers = restored.producers;
-        if !seen {
-            return Ok(());
-        }
-        let mut index = segment.aborted.lock();
-        let cut =
-            index.load(self.vfs(), &segment.file).and_then(|()| index.truncate(self.vfs(), end));
-        let Err(why) = cut else { return Ok(()) };
-        let is_partial =
-            match rebuild(self.vfs(), &self.dir, &slots, start, interval, &mut index, &why) {
-                Err(LogError::Corrupt { .. }) if self.is_replica => {
-                    *index = TxnIndex::empty(&segment.path);
-                    true
-                }
-                rebuilt => rebuilt.map_err(|error| self.offline(error))?,
-            };
-        if is_partial {
-            self.lose_producers();
-        }
         Ok(())
     }
 
@@ -358,16 +332,17 @@ impl Log {
     }
 
     /// After the log was cut to the start of `segment`, which is empty now.
-    pub(super) fn clear_producers(&self, segment: &Segment) -> Result<(), LogError> {
+    pub(super) fn clear_producers(&self, segment: &Segment) {
         self.state.write().producers = Producers::default();
-        let cleared = segment.aborted.lock().clear(self.vfs());
-        cleared.map_err(|error| self.offline(LogError::io("remove", &segment.path, error)))
+        let mut index = segment.aborted.lock();
+        index.replace(TxnIndex::empty());
+        segment.report_index_write(index.seal(segment.index_files(self.vfs()), None));
     }
 }
 
 impl State {
     /// The snapshot that belongs to no segment's start.
-    fn stray_snapshot(&self) -> Option<Offset> {
+    pub(super) fn stray_snapshot(&self) -> Option<Offset> {
         self.snapshot.filter(|at| self.active().segment.base != *at)
     }
 }

@@ -286,12 +286,11 @@ impl Log {
     ) -> Result<Option<(Offset, i64)>, LogError> {
         let (vfs, segment) = (self.vfs(), &slot.segment);
         let interval = self.config().index_interval_bytes;
-        let largest = segment.largest_timestamp(vfs, slot.size, interval)?;
-        if largest < Some(timestamp_ms) {
+        if self.largest_timestamp(slot)? < Some(timestamp_ms) {
             return Ok(None);
         }
-        let mut walker =
-            segment.walk_near_timestamp(vfs, timestamp_ms, start, slot.size, interval)?;
+        let from = segment.offset_near_timestamp(vfs, timestamp_ms, slot.size, interval)?;
+        let mut walker = segment.walk_near(vfs, from.max(start), slot.size, interval)?;
         // The index has confirmed the offset of any batch that it points to.
         let indexed = walker.peek()?.filter(|_| walker.position() > 0);
         let first = indexed.map_or(segment.base, |header| header.base_offset);

@@ -11,7 +11,7 @@
 //! The damage is reported here, and to readers of what is missing.
 
 use super::epochs::{Epochs, read_epochs};
-use super::index::Index;
+use super::index::{Index, Trust, TxnIndex};
 use super::segment::{Cursor, log_path};
 use super::walk::{SCAN_CHUNK_BYTES, WalkedBatch};
 use super::{Slot, evidence, salvage, torn};
@@ -60,7 +60,8 @@ pub(super) fn recover(opening: &mut Opening<'_>, expected: Expected) -> Result<T
         Some(_) => scan_past_holes(opening, &slot, &mut seen, begin, expected)?,
         None => scan(opening, &slot, &mut seen, begin, &|_, _| Ok(false))?,
     };
-    opening.end_segment(&slot.segment);
+    let files = slot.segment.index_files(opening.vfs);
+    slot.segment.report_index_write(slot.segment.aborted.lock().write(files));
     opening.recovery.segments_scanned += 1;
     opening.recovery.bytes_scanned += slot.size - begun_at;
     if let Some(reason) = scan.bad.clone() {
@@ -124,6 +125,8 @@ fn scan_past_holes(
             return Ok(stop);
         };
         evidence::create(vfs, dir, evidence::PRODUCERS_LOST_FILE)?;
+        // The index lacks the timestamps of the hole.
+        slot.segment.index.lock().trust = Trust::Damaged(stop.good_bytes as u32);
         opening
             .recovery
             .hole
@@ -155,15 +158,13 @@ fn begin(opening: &mut Opening<'_>, slot: &Slot) -> Result<Scan, LogError> {
     let (vfs, segment, interval) =
         (opening.vfs, &slot.segment, opening.config.index_interval_bytes);
     if let Some(point) = opening.point.as_mut().filter(|point| point.position <= slot.size) {
-        let aborted = point.extension.map(|it| it.aborted).unwrap_or_default();
+        point.restore_indexes(vfs, segment);
         let restored = match segment.truncate_index(vfs, point.position, point.next, interval) {
             // One of the two files may be from before a truncation.
             Ok(Some(last)) if last.leader_epoch != point.epoch => {
                 Err(format!("the batch before it has leader epoch {}", last.leader_epoch))
             }
-            Ok(_) => {
-                segment.aborted.lock().restore(vfs, aborted).map_err(|error| error.to_string())
-            }
+            Ok(_) => Ok(()),
             Err(LogError::Corrupt { reason, .. }) => Err(reason),
             Err(error) => return Err(error),
         };
@@ -180,8 +181,8 @@ fn begin(opening: &mut Opening<'_>, slot: &Slot) -> Result<Scan, LogError> {
     }
     opening.discard_point()?;
     opening.begin_producers(segment.base)?;
-    opening.begin_segment(segment)?;
-    *segment.index.lock() = Index::empty(&segment.path);
+    segment.aborted.lock().replace(TxnIndex::empty());
+    segment.index.lock().replace(Index::empty());
     Ok(Scan { next: segment.base, epoch: None, good_bytes: 0, bad: None })
 }
 
@@ -199,7 +200,7 @@ impl Opening<'_> {
             let interval = self.config.index_interval_bytes;
             let tail = before.segment.tail(self.vfs, self.start, before.size, interval);
             // The segment is finished, so its index belongs on disk.
-            *before.segment.index.lock() = Index::on_disk(&before.segment.path);
+            before.segment.index.lock().replace(Index::unloaded());
             let damage = match tail {
                 Ok(header) => {
                     let end = header.map_or(before.segment.base, |header| header.next_offset());

@@ -5,7 +5,8 @@
 //! It is a hint: if it is missing, damaged or of another segment, the whole segment is read.
 //! It is removed before the part that it covers can change.
 
-use super::txn_index::TxnPrefix;
+use super::index::TxnIndex;
+use super::segment::Segment;
 use super::{Log, Slot};
 use crate::LogError;
 use crate::checkpoint::{self, temporary_path};
@@ -18,6 +19,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 pub(crate) const RECOVERY_POINT_FILE: &str = "recovery-point";
+
+/// Version 2 has the number of `.txnindex` entries and their CRC, which this release does not track.
+/// No file matches this value, so release 0.5.0 reads the whole segment instead.
+const UNKNOWN_TXN_INDEX: u64 = 1 << 32 | u32::MAX as u64;
 
 /// A segment's base offset, and a byte in it.
 pub(super) type Position = (Offset, u64);
@@ -49,29 +54,39 @@ pub(crate) struct RecoveryPoint {
     pub(crate) next: Offset,
     /// Leader epoch of the last batch before it.
     pub(super) epoch: LeaderEpoch,
-    /// From version 2.
-    pub(super) extension: Option<Extension>,
+    /// From version 2. Confirms the checkpoint of epochs without reading old batches.
+    pub(super) boundaries_crc: Option<u32>,
+    /// From version 3.
+    checksums: Option<Checksums>,
     pub(crate) producers: Producers,
 }
 
-#[derive(Clone, Copy)]
-pub(super) struct Extension {
-    pub(super) aborted: TxnPrefix,
-    /// Confirms the checkpoint of epochs without reading old batches.
-    pub(super) boundaries_crc: u32,
+/// The checksums of the segment's indexes. Each is empty if its index was not verified.
+struct Checksums {
+    sparse: Vec<u8>,
+    aborted: Vec<u8>,
 }
 
 impl RecoveryPoint {
     fn encode(&self) -> Vec<u8> {
-        let mut bytes = vec![if self.extension.is_some() { 2 } else { 1 }];
+        let mut bytes =
+            vec![1 + u8::from(self.boundaries_crc.is_some()) + u8::from(self.checksums.is_some())];
         bytes.put_u64(self.segment);
         bytes.put_u64(self.position);
         bytes.put_u64(self.next);
         bytes.put_u32(self.epoch.0);
-        if let Some(Extension { aborted, boundaries_crc }) = self.extension {
-            bytes.extend(
-                [aborted.entries, aborted.crc, boundaries_crc].map(u32::to_be_bytes).as_flattened(),
-            );
+        if let Some(boundaries_crc) = self.boundaries_crc {
+            match &self.checksums {
+                Some(Checksums { sparse, aborted }) => {
+                    for part in [sparse, aborted] {
+                        bytes.put_u32(part.len() as u32);
+                        bytes.extend(part);
+                    }
+                }
+                None if self.producers.has_seen_transactions() => bytes.put_u64(UNKNOWN_TXN_INDEX),
+                None => bytes.put_u64(0),
+            }
+            bytes.put_u32(boundaries_crc);
         }
         bytes.extend(self.producers.encode(self.next));
         bytes
@@ -81,18 +96,38 @@ impl RecoveryPoint {
         let version = bytes.try_get_u8().ok()?;
         let mut long = || bytes.try_get_u64().ok();
         let (segment, position, next) = (long()?, long()?, long()?);
-        let mut word = || bytes.try_get_u32().ok();
-        let epoch = LeaderEpoch(word()?);
-        let extension = match version {
+        let epoch = LeaderEpoch(bytes.try_get_u32().ok()?);
+        let mut part = || {
+            let len = bytes.try_get_u32().ok()? as usize;
+            Some(bytes.split_off(..len)?.to_vec())
+        };
+        let checksums = match version {
             1 => None,
-            2 => Some(Extension {
-                aborted: TxnPrefix { entries: word()?, crc: word()? },
-                boundaries_crc: word()?,
-            }),
+            2 => bytes.try_get_u64().ok().map(|_| None)?,
+            3 => Some(Checksums { sparse: part()?, aborted: part()? }),
             _ => return None,
         };
+        let boundaries_crc = (version > 1).then(|| bytes.try_get_u32()).transpose().ok()?;
         let producers = Producers::decode(bytes, next).ok()?;
-        Some(Self { segment, position, next, epoch, extension, producers })
+        Some(Self { segment, position, next, epoch, boundaries_crc, checksums, producers })
+    }
+
+    pub(crate) fn sparse_checksums(&self) -> Option<&[u8]> {
+        self.checksums.as_ref().map(|checksums| &checksums.sparse[..])
+    }
+
+    /// Restores the indexes of `segment` that this point verifies. The others stay unverified.
+    pub(super) fn restore_indexes(&self, vfs: &dyn Vfs, segment: &Segment) {
+        let (mut index, files) = (segment.aborted.lock(), segment.index_files(vfs));
+        index.forget();
+        if let Some(Checksums { sparse, aborted }) = &self.checksums {
+            let _ = index.restore(files, aborted, true);
+            let _ = segment.index.lock().restore(files, sparse, Some(&segment.file));
+        }
+        if !self.producers.has_seen_transactions() {
+            index.replace(TxnIndex::empty());
+        }
+        index.cover_from(self.next);
     }
 }
 
@@ -176,29 +211,33 @@ impl Log {
             return Ok(Vec::new());
         }
         let (mut points, segment) = (self.points.lock(), self.active_segment());
-        let (mut index, is_extended) = (segment.aborted.lock(), self.config().extends_checkpoints);
-        let (aborted, txn_file) = index.prefix(vfs)?.unzip();
+        let (config, index_files) = (self.config(), segment.index_files(vfs));
+        let (mut aborted, is_extended) = (segment.aborted.lock(), config.extends_checkpoints);
+        let mut files = Vec::from_iter(aborted.write(index_files)?);
         let state = self.state.read();
         let is_possible =
             state.offline.is_none() && (is_extended || !state.producers.has_seen_transactions());
         let Some(epoch) = state.epochs.epoch_of(state.end - 1).filter(|_| is_possible) else {
             return Ok(Vec::new());
         };
-        let extension = Extension {
-            aborted: aborted.unwrap_or_default(),
-            boundaries_crc: state.epochs.boundaries_crc(state.end),
-        };
-        let point = RecoveryPoint {
+        let mut point = RecoveryPoint {
             segment: segment.base,
             position: state.active().size,
             next: state.end,
             epoch,
-            extension: is_extended.then_some(extension),
+            boundaries_crc: is_extended.then(|| state.epochs.boundaries_crc(state.end)),
+            checksums: None,
             producers: state.producers.clone(),
         };
-        drop((state, index));
-        let indexes = segment.write_index(vfs, self.config().index_interval_bytes)?;
-        let mut files = Vec::from_iter(indexes.into_iter().chain(txn_file));
+        drop(state);
+        // The sparse indexes may cover later batches too, but no marker is appended meanwhile.
+        let mut sparse = segment.index.lock();
+        files.extend(sparse.write(index_files)?);
+        point.checksums = (is_extended && config.writes_checksums).then(|| Checksums {
+            sparse: sparse.checksums().unwrap_or_default(),
+            aborted: aborted.checksums().unwrap_or_default(),
+        });
+        drop((sparse, aborted));
         let path = temporary_path(&self.dir.join(RECOVERY_POINT_FILE));
         files.push(checkpoint::write_in_place(vfs, &path, &point.encode())?);
         points.staged = Some((point.segment, point.position));
@@ -220,7 +259,7 @@ impl Log {
     pub(super) fn sync_index(&self) {
         let Slot { segment, size } = self.state.read().active().clone();
         if self.points.lock().written != Some((segment.base, size)) {
-            segment.report_index_write(segment.index.lock().sync(self.vfs()));
+            segment.report_index_write(segment.index.lock().sync(segment.index_files(self.vfs())));
         }
     }
 

@@ -67,12 +67,10 @@ impl Log {
     /// # Errors
     /// `Io`, `Corrupt`.
     pub fn first_held(&self, now_ms: i64, held: &Held) -> Result<Offset, LogError> {
-        let (slots, interval) =
-            (self.state.read().slots.clone(), self.config().index_interval_bytes);
+        let slots = self.state.read().slots.clone();
         let mut first = held.from;
         for pair in slots.windows(2).filter(|pair| pair[1].segment.base > held.from) {
-            let newest = pair[0].segment.largest_timestamp(self.vfs(), pair[0].size, interval)?;
-            if !expired(newest, now_ms, held.longest_ms) {
+            if !self.has_expired(&pair[0], now_ms, held.longest_ms)? {
                 break;
             }
             first = pair[1].segment.base;
@@ -171,7 +169,6 @@ impl Log {
         let mut plan =
             Plan { start: 0, segments: 0, active: false, bytes: 0, future_timestamp_ms: None };
         let total: u64 = slots.iter().map(|slot| slot.size).sum();
-        let interval = self.config().index_interval_bytes;
         let mut excess = retention.bytes.map(|keep| total.saturating_sub(keep));
         for (index, slot) in slots.iter().enumerate().take(MAX_SEGMENTS_PER_CALL) {
             let next = slots.get(index + 1).map(|next| next.segment.base);
@@ -180,15 +177,14 @@ impl Log {
                 break;
             }
             let too_much = excess.is_some_and(|excess| slot.size <= excess);
-            let newest = slot.segment.largest_timestamp(self.vfs(), slot.size, interval)?;
-            let too_old = retention.ms.is_some_and(|keep| expired(newest, now_ms, keep));
-            let is_needed = held.is_some_and(|held| {
-                ends_at > held.from && !expired(newest, now_ms, held.longest_ms)
-            });
-            if is_needed {
+            if let Some(held) = held.filter(|held| ends_at > held.from)
+                && !self.has_expired(slot, now_ms, held.longest_ms)?
+            {
                 break;
             }
-            if !too_much && !too_old {
+            if !too_much && !self.is_beyond(slot, now_ms, retention.ms)? {
+                let newest =
+                    slot.segment.stored_largest_timestamp(self.vfs(), slot.size)?.flatten();
                 plan.future_timestamp_ms =
                     newest.filter(|newest| *newest > now_ms && now_ms != crate::UNKNOWN_TIME);
                 break;
@@ -209,11 +205,14 @@ impl Log {
         }
         Ok(plan)
     }
-}
 
-/// Whether a segment whose largest timestamp is `newest` is older than `keep` milliseconds. A
-/// segment without timestamps has no records to read.
-pub(super) fn expired(newest: Option<i64>, now_ms: i64, keep: u64) -> bool {
-    let age = newest.map(|newest| now_ms.saturating_sub(newest));
-    age.is_none_or(|age| u64::try_from(age).is_ok_and(|age| age > keep))
+    /// Whether a segment has expired, if records expire at all.
+    pub(super) fn is_beyond(
+        &self,
+        slot: &Slot,
+        now_ms: i64,
+        keep_ms: Option<u64>,
+    ) -> Result<bool, LogError> {
+        keep_ms.map_or(Ok(false), |keep_ms| self.has_expired(slot, now_ms, keep_ms))
+    }
 }

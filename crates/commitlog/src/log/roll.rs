@@ -60,6 +60,14 @@ impl Log {
         }
     }
 
+    /// Completes and syncs the index files of a segment that will not grow.
+    pub(super) fn seal_indexes(&self, slot: &Slot) -> Result<(), LogError> {
+        let (segment, writes_checksums) = (&slot.segment, self.config().writes_checksums);
+        let sealed = segment.index.lock().seal(segment.index_files(self.vfs()), writes_checksums);
+        segment.report_index_write(sealed);
+        self.seal_aborted(slot)
+    }
+
     /// The size of the segment that is being written.
     #[must_use]
     pub fn active_segment_bytes(&self) -> u64 {
@@ -93,8 +101,7 @@ impl Log {
         // The sync reports a failed write.
         let _ = active.segment.file.release_space(self.config().journaled);
         self.sync_active(&active.segment)?;
-        active.segment.finish_index(self.vfs());
-        self.seal_aborted(&active.segment)?;
+        self.seal_indexes(&active)?;
         // A sealed segment may be compacted, or rewritten after a truncation.
         self.forget_recovery_point(0, 0)?;
         let segment = Segment::create(self.vfs(), &self.dir, end)

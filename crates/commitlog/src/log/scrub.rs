@@ -72,6 +72,14 @@ impl Log {
             }
             Bytes::new()
         });
+        if from == start {
+            self.scrub_checkpoints();
+        }
+        if from == slot.segment.base.max(start) {
+            self.scrub_derived(&slot);
+            // With tiered storage, the key index starts before the local log.
+            self.scrub_key_index(if from == start { 0 } else { from }..sealed_at.unwrap_or(end));
+        }
         let next = next_offset(&batches).or(sealed_at).unwrap_or(end);
         self.evict_scrubbed(&slot, next, batches.len() as u64);
         Some(Scrubbed { next, bytes: batches.len() as u64 })

@@ -48,7 +48,7 @@ const VERSION_WITH_EPOCH: u8 = 2;
 
 /// The contents of a snapshot file.
 pub(crate) struct Snapshot {
-    pub(super) producers: Producers,
+    pub(crate) producers: Producers,
     last_epoch: Option<LeaderEpoch>,
 }
 
@@ -154,7 +154,7 @@ pub(crate) fn read(vfs: &dyn Vfs, dir: &Path, at: Offset) -> Result<Snapshot, St
     decode(checkpoint::read(vfs, &snapshot_path(dir, at)), at)
 }
 
-fn decode(
+pub(crate) fn decode(
     stored: Result<Option<Vec<u8>>, CheckpointError>,
     at: Offset,
 ) -> Result<Snapshot, String> {
@@ -284,7 +284,7 @@ pub(super) fn replay(
 
 /// What a batch changes in the producers' state; `None` if nothing. `bytes` is called only for
 /// a control batch.
-pub(super) fn step_of(
+pub(crate) fn step_of(
     header: &BatchHeader,
     bytes: impl FnOnce() -> Bytes,
 ) -> Result<Option<Step>, FormatError> {

@@ -175,7 +175,7 @@ impl Log {
         if backward {
             // An earlier start would make the old records readable again.
             self.cut_at(&first, 0, old_start)?;
-            self.clear_producers(&first)?;
+            self.clear_producers(&first);
             self.state.write().epochs = Epochs::default();
         }
         // A replica would take a missing snapshot for a lost one.

@@ -1,6 +1,7 @@
 //! An entry of Kafka's `.txnindex`: an aborted transaction.
 
 use crate::format::BatchHeader;
+use bytes::Buf as _;
 use ottla_proto::Offset;
 
 /// Bytes of an entry: version (i16, 0), producer id, first offset, last offset,
@@ -43,22 +44,14 @@ impl AbortedTxn {
         bytes
     }
 
-    /// `None` for an invalid entry.
-    pub(crate) fn decode(bytes: &[u8; ABORTED_TXN_LEN]) -> Option<Self> {
-        let number = |at: usize| {
-            let mut number = [0; 8];
-            number.copy_from_slice(&bytes[at..at + 8]);
-            u64::from_be_bytes(number)
-        };
-        let entry = Self {
-            producer_id: i64::try_from(number(2)).ok()?,
-            first_offset: number(10),
-            last_offset: number(18),
-            last_stable_offset: number(26),
-        };
-        let possible = entry.first_offset < entry.last_offset
-            && entry.last_offset < crate::config::MAX_OFFSET
-            && entry.last_stable_offset <= entry.last_offset + 1;
-        (bytes[..2] == [0, 0] && possible).then_some(entry)
+    /// Decodes exactly [`ABORTED_TXN_LEN`] bytes.
+    pub(crate) fn decode(bytes: &[u8]) -> Self {
+        let mut fields = &bytes[2..];
+        Self {
+            producer_id: fields.get_i64(),
+            first_offset: fields.get_u64(),
+            last_offset: fields.get_u64(),
+            last_stable_offset: fields.get_u64(),
+        }
     }
 }

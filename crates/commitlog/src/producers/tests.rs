@@ -348,11 +348,6 @@ fn an_aborted_transaction_is_34_bytes() {
     let mut expected = [0u8; 34];
     (expected[8], expected[9], expected[17], expected[25], expected[33]) = (2, 1, 3, 9, 10);
     assert_eq!(bytes, expected);
-    assert_eq!(AbortedTxn::decode(&bytes), Some(entry));
-    for (at, value) in [(1, 1), (2, 0x80), (10, 0x80), (17, 9), (33, 11)] {
-        let mut bad = bytes;
-        bad[at] = value;
-        assert_eq!(AbortedTxn::decode(&bad), None, "byte {at}");
-    }
+    assert_eq!(AbortedTxn::decode(&bytes), entry);
     assert!(entry.touches(9, 4) && !entry.touches(10, 40) && !entry.touches(0, 3));
 }

@@ -162,9 +162,9 @@ const TABLE: [Row; 29] = [
             vfs.open(&path).expect("opens").set_len(len - 12).expect("cuts");
         },
         |bases| time_index(bases[1]),
-        24,
+        0,
         Derived,
-        "the largest is",
+        "ends early",
     ),
     (
         "a time index entry twice",
@@ -213,7 +213,11 @@ const TABLE: [Row; 29] = [
     ),
     (
         "leader epochs that are not those of the batches",
-        |vfs, _| write(vfs, &file("leader-epoch-checkpoint"), 0, b"0\n2\n1 0\n2 22"),
+        |vfs, _| {
+            let path = file("leader-epoch-checkpoint");
+            crate::checkpoint::write_plain_atomically(vfs, &path, b"0\n2\n1 0\n2 22\n")
+                .expect("writes");
+        },
         |_| file("leader-epoch-checkpoint"),
         0,
         Derived,
@@ -390,7 +394,7 @@ fn a_disk_error_is_damage() {
         operation: crate::vfs::Operation::Read,
         path_ends_with: "00000000000000000000.log".to_owned(),
         skip: 0,
-        times: 1,
+        times: u64::MAX,
         fault: crate::vfs::Fault::Eio,
     });
     let found = look(&vfs, Owner::Unknown);

@@ -3,6 +3,7 @@
 //! If it is lost, the whole log is compacted again. It must never cover what is written after
 //! a truncation, so it is removed before the log is cut below it.
 
+use super::horizon;
 use crate::LogError;
 use crate::checkpoint::{self, CheckpointError, write_atomically};
 use crate::log::Log;
@@ -59,12 +60,35 @@ impl Log {
         }
         // Until it is stored, the horizon would move with `clean_to`.
         self.store_horizon(self.purge_horizon())?;
-        let path = self.dir.join(CLEANER_FILE);
-        write_atomically(self.vfs(), &path, clean_to.to_string().as_bytes())
-            .map_err(|error| self.offline_unless_full(LogError::io("write", &path, error)))?;
+        self.write_clean(clean_to)?;
         self.state.write().clean_to = clean_to;
         self.record_sizes();
         Ok(true)
+    }
+
+    fn write_clean(&self, clean_to: Offset) -> Result<(), LogError> {
+        let path = self.dir.join(CLEANER_FILE);
+        write_atomically(self.vfs(), &path, clean_to.to_string().as_bytes())
+            .map_err(|error| self.offline_unless_full(LogError::io("write", &path, error)))
+    }
+
+    /// Rewrites this record and the purge horizon if their files differ from the log's state. The caller
+    /// holds `shape`.
+    pub(in crate::log) fn restore_compaction_checkpoints(&self) -> Result<(), LogError> {
+        let (clean_to, purged_to) = {
+            let state = self.state.read();
+            (state.clean_to, state.purge_horizon)
+        };
+        if let Some(purged_to) = purged_to
+            && horizon::read(self.vfs(), &self.dir)? != Some(purged_to)
+        {
+            let written = horizon::write(self.vfs(), &self.dir, purged_to);
+            written.map_err(|error| self.offline_unless_full(error))?;
+        }
+        if clean_to > 0 && read(self.vfs(), &self.dir, Offset::MAX)? != clean_to {
+            self.write_clean(clean_to)?;
+        }
+        Ok(())
     }
 
     /// Durably removes the record if the log is about to be cut below it. The caller holds

@@ -119,12 +119,7 @@ impl Log {
     /// Kafka's rule: a segment waits until its newest record is old enough.
     fn too_young(&self, slot: &Slot, config: &LogConfig, now_ms: i64) -> Result<bool, LogError> {
         let lag = config.min_compaction_lag_ms;
-        if lag == 0 {
-            return Ok(false);
-        }
-        let (segment, interval) = (&slot.segment, config.index_interval_bytes);
-        let newest = segment.largest_timestamp(self.vfs(), slot.size, interval)?;
-        Ok(newest.is_some_and(|newest| newest > now_ms.saturating_sub_unsigned(lag)))
+        Ok(lag > 0 && !self.has_expired(slot, now_ms, lag - 1)?)
     }
 }
 

@@ -12,7 +12,7 @@ pub(crate) const SIZES_FILE: &str = "compacted-segments";
 
 impl Log {
     /// After a compaction. The caller holds `shape`.
-    pub(super) fn record_sizes(&self) {
+    pub(in crate::log) fn record_sizes(&self) {
         if !self.is_replica {
             return;
         }

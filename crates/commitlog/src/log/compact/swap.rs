@@ -91,7 +91,7 @@ impl Log {
             return Err(if is_cancelled { error } else { self.offline(error) });
         }
         self.tail.forget_below(end);
-        let segment = std::sync::Arc::clone(&new.slot.segment);
+        let slot = new.slot.clone();
         {
             let mut state = self.state.write();
             let at = place_of(&state.slots, old).expect("nobody else changes finished segments");
@@ -99,22 +99,16 @@ impl Log {
             state.purge_horizon = lowered.or(state.purge_horizon);
         }
         // A reader of the old segments must neither use the new files nor overwrite them.
-        for slot in old {
-            slot.segment.retire();
-            slot.segment.aborted.lock().detach(self.vfs());
-        }
+        old.iter().for_each(|slot| slot.segment.retire());
         let replaced: Vec<Offset> = old.iter().map(|slot| slot.segment.base).collect();
-        let write_indexes = || {
-            segment.finish_index(self.vfs());
-            match self.seal_aborted(&segment) {
-                // A missing index is rebuilt, but a partial one would be believed.
-                Err(LogError::DiskFull { path }) => remove_unfinished(self.vfs(), &path),
-                sealed => sealed,
-            }
+        let write_indexes = || match self.seal_indexes(&slot) {
+            // The entries stay in memory.
+            Err(LogError::DiskFull { .. }) => Ok(()),
+            sealed => sealed,
         };
         replace(self.vfs(), &self.dir, &swap, base, &replaced, write_indexes)
             .map_err(|error| self.offline(error))?;
-        segment.unpin(&self.shared.files);
+        slot.segment.unpin(&self.shared.files);
         Ok(true)
     }
 }
@@ -132,8 +126,7 @@ fn place_of(all: &[Slot], part: &[Slot]) -> Option<usize> {
 }
 
 /// Steps 3 and 4. The removal must be durable before the rename: otherwise the new segment
-/// could reappear beside old ones that it replaces. `write_indexes` comes before the rename
-/// too, because an index of a finished segment is either whole or missing.
+/// could reappear beside old ones that it replaces.
 fn replace(
     vfs: &dyn Vfs,
     dir: &Path,

@@ -4,7 +4,6 @@
 use super::decide::{Keys, LastBatches, Rules, Transactions};
 use super::range::{Range, groups};
 use super::{Compacted, CompactionEnd, Pace, Stop};
-use crate::log::retention::expired;
 use crate::log::{Held, Log};
 use crate::{LogConfig, LogError};
 use ottla_proto::Offset;
@@ -89,12 +88,11 @@ impl Log {
             let state = self.state.read();
             (state.active().clone(), state.end)
         };
-        let (segment, interval) = (&active.segment, config.index_interval_bytes);
+        let segment = &active.segment;
         if active.size == 0 || 2 * held.count(&(segment.base..end)) > end - segment.base {
             return Ok(());
         }
-        let newest = segment.largest_timestamp(self.vfs(), active.size, interval)?;
-        if config.retention_ms.is_some_and(|keep| expired(newest, now_ms, keep)) {
+        if self.is_beyond(&active, now_ms, config.retention_ms)? {
             self.roll()?;
         }
         Ok(())
@@ -113,10 +111,7 @@ impl Log {
         let mut range = self.cleanable(&any_age, now_ms, up_to)?;
         let mut count = 0;
         for slot in &range.slots {
-            let interval = config.index_interval_bytes;
-            let newest = slot.segment.largest_timestamp(self.vfs(), slot.size, interval)?;
-            let is_old = config.retention_ms.is_some_and(|keep| expired(newest, now_ms, keep));
-            if slot.size > excess && !is_old {
+            if slot.size > excess && !self.is_beyond(slot, now_ms, config.retention_ms)? {
                 break;
             }
             excess = excess.saturating_sub(slot.size);

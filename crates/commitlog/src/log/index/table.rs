@@ -1,87 +1,214 @@
-//! A file of fixed-size entries in ascending order. Only the entries that are not written yet are in
-//! memory, and the file is open only during a call.
+//! A file of fixed-size entries in ascending order, with a checksum for each block. Only the
+//! checksums and the unwritten entries are in memory, and the file is open only during a call.
 
-use crate::vfs::{Vfs, VfsFile};
-use std::io::{self, ErrorKind::InvalidData};
-use std::ops::Range;
-use std::path::PathBuf;
+use super::{IndexFiles, mismatch};
+use crate::vfs::VfsFile;
+use bytes::{Buf as _, BufMut as _};
+use std::io::{self, ErrorKind::NotFound};
 use std::sync::Arc;
 
-/// Entries per read.
-const BLOCK_ENTRIES: u64 = 64;
+/// A search reads one block. The checksums of a 1 GiB segment then take at most 1.3 KiB of memory.
+const BLOCK_BYTES: usize = 16 * 1024;
 
 pub(super) trait Entry: Copy {
+    const EXTENSION: &str;
     /// Bytes of an entry on disk.
     const LEN: usize;
+    const PER_BLOCK: usize = BLOCK_BYTES / Self::LEN;
 
-    /// Appends the encoded entry.
-    fn encode(self, into: &mut Vec<u8>);
+    fn put(self, into: &mut Vec<u8>);
 
     /// Decodes exactly [`Entry::LEN`] bytes.
-    fn decode(bytes: &[u8]) -> Self;
-
-    /// Whether `next` may follow this entry.
-    fn precedes(&self, next: &Self) -> bool;
+    fn get(bytes: &[u8]) -> Self;
 }
 
-pub(super) struct Table<E> {
-    path: PathBuf,
-    /// The number of entries in the file, and the last one. `None` until the table is loaded.
-    stored: Option<(u64, Option<E>)>,
-    unwritten: Vec<E>,
-    /// Whether this table has changed its file.
-    has_changed: bool,
+/// What a table's file must contain.
+#[derive(Clone)]
+pub(super) struct Summary<E> {
+    count: usize,
+    last: Option<E>,
+    /// The CRC-32C of each block. `None` if the file is unverified.
+    crcs: Option<Vec<u32>>,
 }
 
-/// A search that can finish without the index's lock, which appends need.
-pub(super) enum Search<E> {
-    Done(Option<E>),
-    InFile(Arc<dyn VfsFile>, u64),
+impl<E: Entry> Summary<E> {
+    const EMPTY: Self = Self { count: 0, last: None, crcs: Some(Vec::new()) };
+
+    fn len_bytes(&self) -> u64 {
+        (self.count * E::LEN) as u64
+    }
+
+    fn extend(&mut self, mut bytes: &[u8]) {
+        while !bytes.is_empty() {
+            let filled = self.count % E::PER_BLOCK;
+            let (part, rest) = bytes.split_at(bytes.len().min((E::PER_BLOCK - filled) * E::LEN));
+            if let Some(crcs) = &mut self.crcs {
+                let crc = crcs.pop_if(|_| filled > 0).unwrap_or(0);
+                crcs.push(crc32c::crc32c_append(crc, part));
+            }
+            self.count += part.len() / E::LEN;
+            (self.last, bytes) = (Some(E::get(&part[part.len() - E::LEN..])), rest);
+        }
+    }
+
+    fn encode(&self, into: &mut Vec<u8>) -> Option<()> {
+        into.put_u32(self.count as u32);
+        self.last.into_iter().for_each(|last| last.put(into));
+        self.crcs.as_ref().map(|crcs| crcs.iter().for_each(|crc| into.put_u32(*crc)))
+    }
+
+    pub(super) fn decode(bytes: &mut &[u8]) -> io::Result<Self> {
+        let count = bytes.try_get_u32()? as usize;
+        let mut take = |len| bytes.split_off(..len).ok_or(io::ErrorKind::UnexpectedEof);
+        let last = (count > 0).then(|| take(E::LEN)).transpose()?.map(E::get);
+        let crcs = take(4 * count.div_ceil(E::PER_BLOCK))?.as_chunks().0;
+        Ok(Self { count, last, crcs: Some(crcs.iter().copied().map(u32::from_be_bytes).collect()) })
+    }
+
+    fn open(&self, files: IndexFiles<'_>) -> io::Result<Reader<E>> {
+        Ok(Reader {
+            file: files.vfs.open_read_only(&files.path(E::EXTENSION))?,
+            summary: self.clone(),
+        })
+    }
+
+    /// Checks every block of the file.
+    pub(super) fn verify(&self, files: IndexFiles<'_>) -> io::Result<()> {
+        if self.count == 0 {
+            return Ok(());
+        }
+        let reader = self.open(files)?;
+        (0..reader.blocks()).try_for_each(|block| reader.block(block).map(drop))
+    }
 }
 
-impl<E: Entry> Search<E> {
-    pub(super) fn finish(self, low: impl Fn(&E) -> bool) -> io::Result<Option<E>> {
-        // `low` holds for entries before `from`, and not for those from `to` on.
-        let (file, mut from, mut to) = match self {
-            Self::Done(found) => return Ok(found),
-            Self::InFile(file, count) => (file, 0, count),
-        };
+/// Reads a table's file without the lock of its index, which appends need.
+pub(super) struct Reader<E> {
+    file: Arc<dyn VfsFile>,
+    summary: Summary<E>,
+}
+
+impl<E: Entry> Reader<E> {
+    fn blocks(&self) -> usize {
+        self.summary.count.div_ceil(E::PER_BLOCK)
+    }
+
+    fn read(&self, first: usize, count: usize) -> io::Result<Vec<u8>> {
+        let (mut bytes, len) = (Vec::new(), count * E::LEN);
+        match self.file.read_at((first * E::LEN) as u64, len, &mut bytes)? == len {
+            true => Ok(bytes),
+            false => Err(mismatch("the file ends early")),
+        }
+    }
+
+    fn block(&self, block: usize) -> io::Result<Vec<u8>> {
+        let first = block * E::PER_BLOCK;
+        let bytes = self.read(first, E::PER_BLOCK.min(self.summary.count - first))?;
+        match &self.summary.crcs {
+            Some(crcs) if crcs[block] != crc32c::crc32c(&bytes) => {
+                Err(mismatch("a block does not match its checksum"))
+            }
+            _ => Ok(bytes),
+        }
+    }
+
+    /// The last block that starts with a `low` entry, or the first. A damaged probe selects either
+    /// its own block, which then fails its check, or an earlier one.
+    fn find_block(&self, low: impl Fn(&E) -> bool) -> io::Result<usize> {
+        let (mut from, mut to) = (0, self.blocks());
         // Most searches are for the end of a segment.
-        let mut probe = to.saturating_sub(BLOCK_ENTRIES);
-        while to - from > BLOCK_ENTRIES {
-            match low(&read(&*file, probe..probe + 1)?[0]) {
-                true => from = probe + 1,
+        let mut probe = to - 1;
+        while to - from > 1 {
+            match low(&E::get(&self.read(probe * E::PER_BLOCK, 1)?)) {
+                true => from = probe,
                 false => to = probe,
             }
             probe = from.midpoint(to);
         }
-        Ok(read_ordered(&*file, from.saturating_sub(1)..to)?.into_iter().take_while(low).last())
+        Ok(from)
     }
 }
 
-impl<E: Entry> Table<E> {
-    /// An empty table. An existing file of that name is replaced.
-    pub(super) fn empty(path: PathBuf) -> Self {
-        Self { path, stored: Some((0, None)), unwritten: Vec::new(), has_changed: false }
-    }
+/// A search for the last entry that is `low`. Damage can make it return an earlier one.
+pub(super) enum Search<E> {
+    Done(Option<E>),
+    InFile(Reader<E>),
+}
 
-    pub(super) fn sealed(path: PathBuf) -> Self {
-        Self { path, stored: None, unwritten: Vec::new(), has_changed: false }
-    }
-
-    /// Ignores an entry that is out of order, because its batch has a corrupt offset.
-    pub(super) fn push(&mut self, entry: E) {
-        if self.stored.is_some() && self.last().is_none_or(|last| last.precedes(&entry)) {
-            self.unwritten.push(entry);
+impl<E: Entry> Search<E> {
+    pub(super) fn finish(self, low: impl Fn(&E) -> bool) -> io::Result<Option<E>> {
+        match self {
+            Self::Done(found) => Ok(found),
+            Self::InFile(reader) => {
+                let block = reader.block(reader.find_block(&low)?)?;
+                Ok(block.chunks_exact(E::LEN).map(E::get).take_while(low).last())
+            }
         }
+    }
+}
+
+pub(super) struct Table<E> {
+    stored: Summary<E>,
+    unwritten: Vec<E>,
+    /// A file of this name may exist, and have other contents.
+    replaces_file: bool,
+    /// Whether this table has changed its file.
+    pub(super) has_changed: bool,
+}
+
+impl<E: Entry> Table<E> {
+    /// An empty table, which replaces an existing file.
+    pub(super) fn empty() -> Self {
+        Self { replaces_file: true, ..Self::of(Summary::EMPTY) }
+    }
+
+    fn of(stored: Summary<E>) -> Self {
+        Self { stored, unwritten: Vec::new(), replaces_file: false, has_changed: false }
+    }
+
+    /// Continues the file that `summary` describes. With `trims`, it removes any later entries.
+    pub(super) fn restore(
+        files: IndexFiles<'_>,
+        summary: Summary<E>,
+        trims: bool,
+    ) -> io::Result<Self> {
+        let path = files.path(E::EXTENSION);
+        let len = match files.vfs.open_read_only(&path) {
+            Err(error) if error.kind() == NotFound => 0,
+            file => file?.len()?,
+        };
+        if len > summary.len_bytes() && trims {
+            files.vfs.open(&path)?.set_len(summary.len_bytes())?;
+        } else if len != summary.len_bytes() {
+            return Err(mismatch("the file does not have the length that its checksums cover"));
+        }
+        Ok(Self::of(summary))
+    }
+
+    /// Continues a file that has no checksums.
+    pub(super) fn unverified(files: IndexFiles<'_>) -> io::Result<Self> {
+        let mut reader = Summary::<E>::EMPTY.open(files)?;
+        let count = reader.file.len()? as usize / E::LEN;
+        let last = count.checked_sub(1).map(|last| reader.read(last, 1)).transpose()?;
+        reader.summary = Summary { count, last: last.as_deref().map(E::get), crcs: None };
+        Ok(Self::of(reader.summary))
+    }
+
+    /// Appends the summary of all entries. Fails if the table is unverified or has unwritten entries.
+    pub(super) fn encode_summary(&self, into: &mut Vec<u8>) -> Option<()> {
+        self.stored.encode(into).filter(|()| self.unwritten.is_empty())
+    }
+
+    pub(super) fn summary(&self) -> &Summary<E> {
+        &self.stored
+    }
+
+    pub(super) fn push(&mut self, entry: E) {
+        self.unwritten.push(entry);
     }
 
     pub(super) fn last(&self) -> Option<E> {
-        self.unwritten.last().copied().or(self.stored?.1)
-    }
-
-    fn stored(&self) -> u64 {
-        self.stored.map_or(0, |(count, _)| count)
+        self.unwritten.last().copied().or(self.stored.last)
     }
 
     pub(super) fn unwritten(&self) -> usize {
@@ -89,112 +216,169 @@ impl<E: Entry> Table<E> {
     }
 
     pub(super) fn len(&self) -> usize {
-        self.stored() as usize + self.unwritten()
+        self.stored.count + self.unwritten()
     }
 
-    /// Starts a search for the last entry for which `low` holds. It must hold for a prefix.
-    pub(super) fn search(&self, vfs: &dyn Vfs, low: impl Fn(&E) -> bool) -> io::Result<Search<E>> {
-        match self.stored {
-            Some((_, last)) if last.as_ref().is_none_or(&low) => {
-                let below = &self.unwritten[..self.unwritten.partition_point(low)];
-                Ok(Search::Done(below.last().copied().or(last)))
+    /// Whether the file differs from the table.
+    pub(super) fn needs_write(&self) -> bool {
+        self.replaces_file || !self.unwritten.is_empty()
+    }
+
+    /// `low` must hold for a prefix of the entries, here and below.
+    pub(super) fn search(
+        &self,
+        files: IndexFiles<'_>,
+        low: impl Fn(&E) -> bool,
+    ) -> io::Result<Search<E>> {
+        if self.stored.last.as_ref().is_none_or(&low) {
+            let below = &self.unwritten[..self.unwritten.partition_point(low)];
+            return Ok(Search::Done(below.last().copied().or(self.stored.last)));
+        }
+        self.stored.open(files).map(Search::InFile)
+    }
+
+    /// Visits the entries that are not `low` in order, until `visit` returns true. Returns whether it did.
+    pub(super) fn any_after(
+        &self,
+        files: IndexFiles<'_>,
+        low: impl Fn(&E) -> bool,
+        mut visit: impl FnMut(E) -> bool,
+    ) -> io::Result<bool> {
+        if !self.stored.last.as_ref().is_none_or(&low) {
+            let reader = self.stored.open(files)?;
+            for block in reader.find_block(&low)?..reader.blocks() {
+                let bytes = reader.block(block)?;
+                if bytes.chunks_exact(E::LEN).map(E::get).skip_while(&low).any(&mut visit) {
+                    return Ok(true);
+                }
             }
-            Some((count, _)) => Ok(Search::InFile(vfs.open_read_only(&self.path)?, count)),
-            None => self.open(vfs).map(|(file, count)| Search::InFile(file, count)),
         }
+        Ok(self.unwritten.iter().copied().skip_while(low).any(visit))
     }
 
-    fn open(&self, vfs: &dyn Vfs) -> io::Result<(Arc<dyn VfsFile>, u64)> {
-        let file = vfs.open_read_only(&self.path)?;
-        match file.len()? {
-            len if len.is_multiple_of(E::LEN as u64) => Ok((file, len / E::LEN as u64)),
-            _ => Err(InvalidData.into()),
+    /// Writes the unwritten entries, and returns the file. A table without entries has none.
+    pub(super) fn write(&mut self, files: IndexFiles<'_>) -> io::Result<Option<Arc<dyn VfsFile>>> {
+        if self.len() == 0 {
+            if self.replaces_file {
+                files.remove(E::EXTENSION)?;
+            }
+            self.replaces_file = false;
+            return Ok(None);
         }
-    }
-
-    /// Writes the remaining entries, and returns the file.
-    pub(super) fn write(&mut self, vfs: &dyn Vfs) -> io::Result<Arc<dyn VfsFile>> {
-        let is_new = matches!(self.stored, Some((0, _)));
-        let file = if is_new { vfs.create(&self.path)? } else { vfs.open(&self.path)? };
-        self.has_changed |= is_new || !self.unwritten.is_empty();
+        let path = files.path(E::EXTENSION);
+        let file = match (self.stored.count > 0).then(|| files.vfs.open(&path)) {
+            None => files.vfs.create(&path)?,
+            // The first read of the lost entries causes a rebuild.
+            Some(Err(error)) if error.kind() == NotFound => files.vfs.create(&path)?,
+            Some(file) => file?,
+        };
         if !self.unwritten.is_empty() {
             let mut bytes = Vec::with_capacity(self.unwritten.len() * E::LEN);
-            self.unwritten.iter().for_each(|entry| entry.encode(&mut bytes));
-            file.write_all_at(self.stored() * E::LEN as u64, &[&bytes])?;
-            (self.stored, self.unwritten) = (Some((self.len() as u64, self.last())), Vec::new());
+            self.unwritten.iter().for_each(|entry| entry.put(&mut bytes));
+            self.has_changed = true;
+            file.write_all_at(self.stored.len_bytes(), &[&bytes])?;
+            self.stored.extend(&bytes);
+            (self.unwritten, self.replaces_file) = (Vec::new(), false);
         }
-        Ok(file)
+        Ok(Some(file))
     }
 
-    /// Whether the file may differ from this table after a power loss.
-    pub(super) fn is_dirty(&self, vfs: &dyn Vfs) -> bool {
-        let has_stale_file = || self.len() == 0 && self.open(vfs).is_ok_and(|(_, count)| count > 0);
-        self.has_changed || self.unwritten() > 0 || has_stale_file()
-    }
-
-    /// Removes the file, which may be incomplete. A search for its entries then fails.
-    pub(super) fn remove_file(&self, vfs: &dyn Vfs) -> io::Result<()> {
-        vfs.remove_file(&self.path)
-    }
-
-    /// Forgets the entries in the file. Searches then find an earlier entry, or none.
-    pub(super) fn detach(&mut self) {
-        self.stored = Some((0, None));
-    }
-
-    /// Prepares to continue the file, of which it reads only the end.
-    pub(super) fn load(&mut self, vfs: &dyn Vfs) -> io::Result<()> {
-        let (file, count) = self.open(vfs)?;
-        let last = read_ordered(&*file, count.saturating_sub(BLOCK_ENTRIES)..count)?.pop();
-        (self.stored, self.unwritten) = (Some((count, last)), Vec::new());
-        Ok(())
-    }
-
-    /// Keeps the entries for which `keep` holds; it must hold for a prefix. Returns false if entries
-    /// were removed for being invalid, as the unsynced ones may be after a power loss.
+    /// Keeps the entries that are `low`. After an error, the table must be replaced.
     pub(super) fn truncate(
         &mut self,
-        vfs: &dyn Vfs,
-        keep: impl Fn(&E) -> bool,
-    ) -> io::Result<bool> {
-        self.unwritten.truncate(self.unwritten.partition_point(&keep));
-        if self.stored.is_some_and(|(_, last)| last.as_ref().is_none_or(&keep)) {
-            return Ok(true);
+        files: IndexFiles<'_>,
+        low: impl Fn(&E) -> bool,
+    ) -> io::Result<()> {
+        self.unwritten.truncate(self.unwritten.partition_point(&low));
+        if self.stored.last.as_ref().is_none_or(&low) {
+            return Ok(());
         }
-        let (file, entry_len) = (vfs.open(&self.path)?, E::LEN as u64);
-        let len = file.len()?;
-        let mut count = self.stored.map_or(len / entry_len, |(count, _)| count);
-        let (mut block, mut is_valid) = (Vec::<E>::new(), len.is_multiple_of(entry_len));
-        let last = loop {
-            if block.len() < 2 {
-                block = read(&*file, count.saturating_sub(BLOCK_ENTRIES)..count)?;
+        let reader = self.stored.open(files)?;
+        let first = reader.find_block(&low)?;
+        let crcs = self.stored.crcs.as_ref().map(|crcs| crcs[..first].to_vec());
+        let mut kept = Summary { count: first * E::PER_BLOCK, last: None, crcs };
+        for block in first..reader.blocks() {
+            let bytes = reader.block(block)?;
+            let count = bytes.chunks_exact(E::LEN).map(E::get).take_while(&low).count();
+            kept.extend(&bytes[..count * E::LEN]);
+            if count < E::PER_BLOCK {
+                break;
             }
-            let Some(last) = block.pop() else { break None };
-            let is_ordered = block.last().is_none_or(|before| before.precedes(&last));
-            if is_ordered && keep(&last) {
-                break Some(last);
-            }
-            is_valid &= is_ordered;
-            count -= 1;
+        }
+        if kept.count > 0 && kept.last.is_none() {
+            return Err(mismatch("the file changed while it was read"));
+        }
+        (self.stored, self.has_changed) = (kept, true);
+        files.vfs.open(&files.path(E::EXTENSION))?.set_len(self.stored.len_bytes())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::vfs::SimVfs;
+    use proptest::prelude::*;
+
+    /// Four entries fill a block.
+    impl Entry for u32 {
+        const EXTENSION: &str = "index";
+        const LEN: usize = 4;
+        const PER_BLOCK: usize = 4;
+
+        fn put(self, into: &mut Vec<u8>) {
+            into.put_u32(self);
+        }
+
+        fn get(mut bytes: &[u8]) -> Self {
+            bytes.get_u32()
+        }
+    }
+
+    fn after(table: &Table<u32>, files: IndexFiles<'_>, limit: u32) -> io::Result<Vec<u32>> {
+        let mut found = Vec::new();
+        let collect = |entry| {
+            found.push(entry);
+            false
         };
-        if count * entry_len < len {
-            self.has_changed = true;
-            file.set_len(count * entry_len)?;
+        table.any_after(files, |entry| *entry < limit, collect).map(|_| found)
+    }
+
+    proptest! {
+        #[test]
+        fn a_flipped_bit_causes_an_error_or_no_wrong_result(
+            writes in prop::collection::vec(0..7u32, 1..8),
+            (byte, bit, cut) in (0..160u64, 0..8u8, 0..40u32),
+        ) {
+            let vfs = SimVfs::new();
+            let files = IndexFiles { vfs: &vfs, log: "/0.log".as_ref() };
+            let (mut table, mut count) = (Table::empty(), 0);
+            for entries in writes {
+                (count..count + entries).for_each(|entry| table.push(entry));
+                count += entries;
+                table.write(files)?;
+            }
+            let mut encoded = Vec::new();
+            prop_assert_eq!(table.encode_summary(&mut encoded), Some(()));
+            let mut table = Table::restore(files, Summary::decode(&mut &encoded[..])?, false)?;
+
+            let is_damaged = vfs.corrupt(&files.path("index"), byte, 1 << bit).is_ok();
+            prop_assert_eq!(table.summary().verify(files).is_err(), is_damaged);
+            for limit in 0..=count {
+                let low = |entry: &u32| *entry < limit;
+                match table.search(files, low)?.finish(low) {
+                    Ok(found) if is_damaged => prop_assert!(found <= limit.checked_sub(1)),
+                    Ok(found) => prop_assert_eq!(found, limit.checked_sub(1)),
+                    Err(_) => prop_assert!(is_damaged),
+                }
+                match after(&table, files, limit) {
+                    Ok(found) => prop_assert_eq!(found, Vec::from_iter(limit..count)),
+                    Err(_) => prop_assert!(is_damaged),
+                }
+            }
+            match table.truncate(files, |entry| *entry < cut).and_then(|()| after(&table, files, 0)) {
+                Ok(found) => prop_assert_eq!(found, Vec::from_iter(0..count.min(cut))),
+                Err(_) => prop_assert!(is_damaged),
+            }
         }
-        self.stored = Some((count, last));
-        Ok(is_valid)
     }
-}
-
-fn read<E: Entry>(file: &dyn VfsFile, entries: Range<u64>) -> io::Result<Vec<E>> {
-    let (mut bytes, len) = (Vec::new(), (entries.end - entries.start) as usize * E::LEN);
-    if file.read_at(entries.start * E::LEN as u64, len, &mut bytes)? != len {
-        return Err(io::ErrorKind::UnexpectedEof.into());
-    }
-    Ok(bytes.chunks_exact(E::LEN).map(E::decode).collect())
-}
-
-fn read_ordered<E: Entry>(file: &dyn VfsFile, entries: Range<u64>) -> io::Result<Vec<E>> {
-    let entries = read(file, entries)?;
-    if entries.is_sorted_by(E::precedes) { Ok(entries) } else { Err(InvalidData.into()) }
 }

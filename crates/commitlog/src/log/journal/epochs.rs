@@ -128,7 +128,8 @@ impl Log {
         writer: &mut Writer,
         epochs: &Epochs,
     ) -> Result<(), LogError> {
-        let (config, contents) = (self.config(), Bytes::from(epochs.encode()));
+        let config = self.config();
+        let contents = Bytes::from(epochs.encode_for(&config));
         let fits = config.journaled
             && config.journals_epochs
             && writer.anchored

@@ -182,6 +182,16 @@ impl Log {
         Ok(Some(KeyOffsets { offsets: found, indexed_to, sparse_to }))
     }
 
+    /// Checks every page of the runs that start within `offsets`.
+    pub(super) fn scrub_key_index(&self, offsets: Range<Offset>) {
+        let runs = self.key_index().map(|index| index.runs.clone()).unwrap_or_default();
+        for run in runs.iter().filter(|run| offsets.contains(&run.header.coverage.from)) {
+            if let Err(error) = run.verify() {
+                self.discard_if_damaged(run, &error);
+            }
+        }
+    }
+
     /// Drops a damaged run and everything after it. A run that a merge has removed is not damaged.
     fn discard_if_damaged(&self, run: &Arc<Run>, error: &LogError) {
         if error.is_transient() {

@@ -213,6 +213,11 @@ impl Run {
         }))
     }
 
+    /// Checks every page.
+    pub(super) fn verify(&self) -> Result<(), LogError> {
+        self.scan(Entry::default())?.try_for_each(|chunk| chunk.map(drop))
+    }
+
     /// A page such that earlier ones are below `target`, and later ones above. The run is not empty.
     fn seek(&self, target: Entry) -> Result<(u64, Vec<Entry>), LogError> {
         let (mut pages, mut hashes, mut guesses) = (0..self.page_count(), (0, u64::MAX), 0);
@@ -338,6 +343,6 @@ pub(crate) fn verify_run(
 ) -> Result<(), LogError> {
     match Run::open(vfs, dir, name) {
         Err(_) if may_be_incomplete => Ok(()),
-        run => run?.scan(Entry::default())?.try_for_each(|chunk| chunk.map(drop)),
+        run => run?.verify(),
     }
 }

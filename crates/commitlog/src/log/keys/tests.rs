@@ -402,3 +402,19 @@ fn a_copy_survives_a_merge_at_its_source_and_a_restart_without_the_bucket() {
         assert_eq!(found.offsets, Vec::from_iter((key..250).step_by(10)));
     }
 }
+
+#[test]
+fn the_scrubber_finds_a_damaged_run() {
+    let it = Fixture::new(1 << 20);
+    it.write(&["a", "b"]);
+    it.merge();
+    let [name] = &it.log.key_index_files().unwrap()[..] else { panic!("not one run") };
+    let indexed_to = || {
+        it.log.scrub(0, usize::MAX);
+        it.log.key_index_status().unwrap().offsets.end
+    };
+    assert_eq!(indexed_to(), 2);
+    it.vfs.corrupt(&it.log.dir().join(name), 2_050, 1).unwrap();
+    assert_eq!(indexed_to(), 0);
+    assert_eq!(it.find("b", ALL, NewestFirst, 1), [1]);
+}

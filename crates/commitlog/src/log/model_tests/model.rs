@@ -117,7 +117,7 @@ pub(super) fn epochs_of(list: &EpochList) -> Epochs {
 }
 
 pub(super) fn decode(epochs: &Epochs) -> EpochList {
-    let text = epochs.encode();
+    let text = epochs.encode(false);
     let pairs = text.lines().skip(2).filter_map(|line| line.split_once(' '));
     pairs.map(|(e, s)| (e.parse().expect("number"), s.parse().expect("number"))).collect()
 }

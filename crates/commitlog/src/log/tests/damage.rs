@@ -46,15 +46,12 @@ enum Outcome {
     Cut,
     /// One of these two, depending on the byte.
     NamedOrCut,
-    /// Everything, but a false start of an earlier epoch may be believed: Kafka's text has no
-    /// CRC. `verify` reports it.
-    EpochsMayLie,
     /// Everything, and records that were deleted from the start may return.
     StartsEarlier,
 }
 
 use Harm::{Bit, Empty, Garbage, Half, Missing};
-use Outcome::{Cut, EpochsMayLie, Named, NamedOrCut, StartsEarlier, Whole};
+use Outcome::{Cut, Named, NamedOrCut, StartsEarlier, Whole};
 use Which::{Epochs, LastSegment, OffsetIndex, OlderSegment, SegmentBeforeLast, Start, TimeIndex};
 
 /// File, damage, result after a clean stop, result after any other.
@@ -88,7 +85,7 @@ const TABLE: [(Which, Harm, Outcome, Outcome); 35] = [
     (Epochs, Empty, Whole, Whole),
     (Epochs, Garbage, Whole, Whole),
     (Epochs, Half, Whole, Whole),
-    (Epochs, Bit, EpochsMayLie, EpochsMayLie),
+    (Epochs, Bit, Whole, Whole),
     (Start, Missing, StartsEarlier, StartsEarlier),
     (Start, Empty, StartsEarlier, StartsEarlier),
     (Start, Garbage, StartsEarlier, StartsEarlier),
@@ -205,7 +202,7 @@ fn check(row: &str, log: &Log, all: &[(u64, String)], bad: &BTreeSet<u64>, expec
     let end = all.len() as u64;
     let cut = bounds.end < end;
     match expected {
-        Whole | EpochsMayLie => {
+        Whole => {
             assert_eq!((bounds.start, bounds.end, bad.len()), (5, end, 0), "{row}")
         }
         Named => assert_eq!((bounds.start, bounds.end), (5, end), "{row}"),

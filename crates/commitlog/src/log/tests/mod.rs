@@ -17,6 +17,8 @@ mod retention;
 mod rolls;
 mod scale;
 mod times;
+mod twin;
+mod upgrade;
 
 use super::*;
 use crate::format::{
@@ -109,7 +111,8 @@ fn real_files_named_as_kafkas() {
     drop(log);
     let mut names = RealVfs.list(&path).expect("lists");
     names.sort();
-    assert_eq!(&names[..2], ["00000000000000000000.index", "00000000000000000000.log"]);
+    let first = ["index", "indexcrc", "log", "timeindex"].map(|it| format!("{:020}.{it}", 0));
+    assert_eq!(names[..4], first);
     assert!(names.iter().any(|name| name == EPOCHS_FILE));
     for mode in [OpenMode::Clean, OpenMode::Recover] {
         let log = open(mode);

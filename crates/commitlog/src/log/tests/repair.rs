@@ -62,6 +62,14 @@ fn repair_at(log: &Arc<Log>, offset: u64, source: &Log, is_authoritative: bool) 
     Some(copied)
 }
 
+/// Changes a digit in a checkpoint of epochs without a checksum, as releases up to 0.5.0 write it.
+fn corrupt_epochs(vfs: &SimVfs, position: u64, xor: u8) {
+    let epochs = crate::log::epochs::read_epochs(vfs, dir()).expect("reads").expect("exists");
+    let path = dir().join(EPOCHS_FILE);
+    write_plain_atomically(vfs, &path, epochs.encode(false).as_bytes()).expect("writes");
+    vfs.corrupt(&path, position, xor).expect("exists");
+}
+
 fn assert_intact(vfs: &SimVfs, source: &Log) {
     vfs.crash(1);
     let log = replica(vfs, OpenMode::Recover);
@@ -208,7 +216,7 @@ fn only_an_authoritative_copy_overrules_the_leader_epochs() {
     let source = replica(&written().0, OpenMode::Clean);
     let (vfs, _) = written();
     // The first epoch becomes 3.
-    vfs.corrupt(&dir().join(crate::log::EPOCHS_FILE), 4, 1).expect("exists");
+    corrupt_epochs(&vfs, 4, 1);
     let log = replica(&vfs, OpenMode::Clean);
     assert!(scrub(&log) > 0);
     assert_eq!(repair(&log, &source, false), None);
@@ -420,7 +428,7 @@ fn a_last_epoch_that_no_batch_confirms_makes_the_log_suspect() {
         log.close().expect("closes");
         assert!(!replica(&vfs, mode).is_suspect());
         // The only epoch becomes 3.
-        vfs.corrupt(&dir().join(crate::log::EPOCHS_FILE), 4, 1).expect("exists");
+        corrupt_epochs(&vfs, 4, 1);
         if !is_readable {
             vfs.open(&log_path(dir(), 0)).and_then(|file| file.set_len(10)).expect("exists");
         }
@@ -443,7 +451,7 @@ fn a_hole_does_not_confirm_a_damaged_checkpoint_of_epochs() {
         // The last byte of the header, and the last epoch: "1" becomes "9".
         vfs.corrupt(&log_path(dir(), 0), position + 60, 2).expect("exists");
         let digit = if damaged == 0 { 4 } else { 8 };
-        vfs.corrupt(&dir().join(crate::log::EPOCHS_FILE), digit, 8).expect("exists");
+        corrupt_epochs(&vfs, digit, 8);
         let log = replica_with(&vfs, LogConfig::default(), OpenMode::Recover);
         assert_eq!(log.last_epoch(), Some(LeaderEpoch(1)), "{damaged}");
         assert!(log.is_suspect() && !log.damage().is_empty(), "{damaged}");

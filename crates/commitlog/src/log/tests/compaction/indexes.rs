@@ -88,8 +88,7 @@ fn power_lost_at_every_step_leaves_them_whole() {
     assert!(looked_at > 50, "{looked_at}");
 }
 
-/// A reader of the old segments still finds their contents, and does not change the files,
-/// whose names belong to others now.
+/// A reader of the old segments neither uses nor changes the files, whose names belong to others now.
 #[test]
 fn readers_of_old_segments_do_not_write() {
     for looked_before in [true, false] {
@@ -98,9 +97,10 @@ fn readers_of_old_segments_do_not_write() {
         let (log, _) = open(&vfs, config(), OpenMode::Clean);
         let bounds = log.bounds();
         let slots = open_slots(&log);
-        let aborted = || log.find_aborted(&slots, 0, 0, bounds.end).expect("reads");
+        let aborted = || log.find_aborted(&slots, 0, 0, bounds.end);
         let known: Vec<_> = (0..8).map(|round| 4 * round + 3).collect();
-        let markers = || aborted().iter().map(|it| it.last_offset).collect::<Vec<_>>();
+        let markers =
+            || aborted().expect("reads").iter().map(|it| it.last_offset).collect::<Vec<_>>();
         if looked_before {
             assert_eq!(markers(), known);
         }
@@ -111,13 +111,13 @@ fn readers_of_old_segments_do_not_write() {
             finish(&log);
         }
         let after = files(&vfs);
-        assert_eq!(markers(), known);
+        assert!(aborted().is_err_and(|it| it.is_transient()), "the reader must start again");
         for slot in &slots[..slots.len() - 1] {
             let (segment, interval) = (&slot.segment, config().index_interval_bytes);
             for offset in segment.base..segment.base + 16 {
                 segment.locate(log.vfs(), offset, slot.size, interval).expect("reads");
             }
-            let newest = segment.largest_timestamp(log.vfs(), slot.size, interval);
+            let newest = log.largest_timestamp(slot);
             assert!(newest.expect("reads") >= Some(NOW));
         }
         assert_eq!(files(&vfs), after);

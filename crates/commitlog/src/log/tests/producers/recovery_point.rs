@@ -78,7 +78,7 @@ fn it_covers_open_and_aborted_transactions() -> Result<(), Box<dyn std::error::E
         }
         log.sync()?;
         let aborted = log.aborted_transactions(0, 40)?;
-        let expected = if is_damaged { log.size_bytes() } else { log.bytes_to_recover() };
+        let expected = log.bytes_to_recover();
         assert!(aborted.len() == 20 && log.bytes_to_recover() < log.size_bytes() / 10);
         vfs.corrupt(&segment::log_path(dir(), 0).with_extension("txnindex"), 9, is_damaged.into())?;
         let (log, recovery) = reopen_after_crash(&vfs, log, seed);

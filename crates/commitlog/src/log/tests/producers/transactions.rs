@@ -414,9 +414,10 @@ mod damage {
     fn an_older_index_is_rebuilt_even_with_its_checksum() {
         let vfs = SimVfs::new();
         let paths = ["txnindex", "txncrc"].map(|it| segment::log_path(dir(), 0).with_extension(it));
-        let versions = [TRANSACTIONAL.batch(0, 1), TRANSACTIONAL.marker(Abort, 0)].map(|batch| {
+        let versions = [0, 1].map(|sequence| {
             let log = replica(&vfs, OpenMode::Clean);
-            put(&log, batch);
+            put(&log, TRANSACTIONAL.batch(sequence, 1));
+            put(&log, TRANSACTIONAL.marker(Abort, 0));
             log.close().expect("closes");
             paths.each_ref().map(|path| {
                 crate::checkpoint::read_plain(&vfs, path).expect("reads").expect("exists")
@@ -425,6 +426,7 @@ mod damage {
         for (path, bytes) in paths.iter().zip(&versions[0]) {
             crate::checkpoint::write_plain_atomically(&vfs, path, bytes).expect("writes");
         }
-        assert_eq!(aborted(&replica(&vfs, OpenMode::Clean), 0, 2), [(PRODUCER, 0, 1)]);
+        let log = replica(&vfs, OpenMode::Clean);
+        assert_eq!(aborted(&log, 0, 4), [(PRODUCER, 0, 1), (PRODUCER, 2, 3)]);
     }
 }
