@@ -3,6 +3,7 @@
 //!
 //! Not its job: tests of a single part, which are beside that part.
 
+pub mod backfill;
 mod certificates;
 pub mod checker;
 pub mod crew;

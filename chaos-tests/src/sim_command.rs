@@ -73,6 +73,11 @@ pub(crate) struct SimArgs {
     #[arg(conflicts_with_all = ["scenario", "report", "mirror", "queues", "degraded", "disasters", "level"])]
     keys: bool,
 
+    /// Damage the index files of all nodes, and check lookups by time, committed reads and deletions.
+    #[arg(long, conflicts_with_all = ["scenario", "report", "mirror", "queues", "keys"])]
+    #[arg(conflicts_with_all = ["degraded", "disasters", "year"])]
+    indexes: bool,
+
     /// Run lasting faults of disks and links, and check that clients progress and health is true.
     #[arg(long, conflicts_with_all = ["scenario", "mirror", "queues"])]
     degraded: bool,
@@ -164,6 +169,7 @@ impl SimArgs {
             ("mirror", self.mirror),
             ("queues", self.queues),
             ("keys", self.keys),
+            ("indexes", self.indexes),
             ("degraded", self.degraded),
             ("disasters", self.disasters),
             ("year", self.year),
@@ -199,6 +205,7 @@ pub(crate) fn sim(args: SimArgs) -> anyhow::Result<ExitCode> {
         mirror: args.mirror,
         queues: args.queues,
         keys: args.keys,
+        indexes: args.indexes,
         degraded: args.degraded,
         disasters: args.disasters,
         year: args.year,

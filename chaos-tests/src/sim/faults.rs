@@ -112,7 +112,7 @@ impl Cluster {
             Fault::IndexDamage { restarts, seed } => {
                 let killed = if *restarts { self.all() } else { vec![] };
                 killed.iter().for_each(|node| self.kill(*node));
-                self.damage_key_indexes(*seed)?;
+                self.damage_indexes(*seed)?;
                 killed.into_iter().map(Undo::Start).collect()
             }
             Fault::Degrade { how, .. } => {

@@ -67,6 +67,7 @@ mod cluster;
 mod degraded;
 mod disasters;
 mod faults;
+mod indexes;
 mod interruption;
 mod keys;
 mod load;
@@ -145,6 +146,8 @@ pub struct Options {
     pub queues: bool,
     /// Conditional appends and reads by key, on three or five nodes by default.
     pub keys: bool,
+    /// Reads and deletions that depend on indexes, whose files are damaged.
+    pub indexes: bool,
     /// Lasting faults of disks and links, with the liveness oracles.
     pub degraded: bool,
     /// Losses of whole clusters: with `mirror`, followed by failbacks, and otherwise by restores.
@@ -166,6 +169,7 @@ impl Default for Options {
             mirror: false,
             queues: false,
             keys: false,
+            indexes: false,
             degraded: false,
             disasters: false,
             year: false,
@@ -277,6 +281,7 @@ pub fn run(seed: u64, options: Options, lines: Option<Lines>) -> anyhow::Result<
             Options { mirror: true, .. } => mirror::simulate(seed, options, dir),
             Options { queues: true, .. } => queues::simulate(seed, options, dir),
             Options { keys: true, .. } => keys::simulate(seed, options, dir),
+            Options { indexes: true, .. } => indexes::simulate(seed, options, dir),
             _ => simulate(seed, options, dir),
         };
         // The receiver may have given up.

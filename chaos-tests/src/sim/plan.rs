@@ -132,7 +132,7 @@ pub enum Fault {
     /// All nodes go down, and start in a random order. The files of `victims` nodes are damaged, and
     /// their clocks are `ahead_days` wrong until the window ends.
     Damage { who: Target, victims: usize, damage: Damage, ahead_days: i64, seed: u64 },
-    /// Key index files are damaged on every node. With `restarts`, all nodes are killed first.
+    /// Index files are damaged on every node. With `restarts`, all nodes are killed first.
     IndexDamage { restarts: bool, seed: u64 },
     /// A lasting fault under the liveness oracles. It is over when its window starts.
     Degrade { who: Target, how: Degradation },
@@ -201,7 +201,7 @@ impl Fault {
             Self::FullDisk { .. } => "full disk",
             Self::Clock { .. } => "clock skew",
             Self::Damage { .. } => "damaged files",
-            Self::IndexDamage { .. } => "damaged key indexes",
+            Self::IndexDamage { .. } => "damaged indexes",
             Self::Degrade { .. } => "degraded",
             Self::Upgrade => "upgrade",
             Self::Join => "node joins",

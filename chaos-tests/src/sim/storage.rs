@@ -15,6 +15,8 @@ use std::time::Duration;
 
 pub(super) const DAY_MS: i64 = 86_400_000;
 
+const INDEXES: [&str; 6] = ["index", "timeindex", "indexcrc", "txnindex", "txncrc", "keys"];
+
 /// Nodes that all stop wait for a controller that has already left.
 const STOPPED_WITHIN: Duration = Duration::from_secs(8);
 
@@ -88,12 +90,12 @@ impl Cluster {
         Ok(victims)
     }
 
-    /// Damages half of all key index files. They are derived from the log, so no copy has to survive.
-    pub(super) fn damage_key_indexes(&self, seed: u64) -> io::Result<()> {
+    /// Damages half of all index files. They are derived from the log, so no copy has to survive.
+    pub(super) fn damage_indexes(&self, seed: u64) -> io::Result<()> {
         let mut rng = StdRng::seed_from_u64(seed);
         for (id, node) in &self.nodes {
             for path in self.files(*id)?.keys() {
-                if path.extension().is_some_and(|it| it == "keys") && rng.random() {
+                if INDEXES.iter().any(|it| path.extension() == Some(it.as_ref())) && rng.random() {
                     let damage =
                         [Damage::FlipBit, Damage::Shorten, Damage::Remove][rng.random_range(0..3)];
                     trace::told(&format!("{damage:?}: {}", path.display()));

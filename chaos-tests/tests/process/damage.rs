@@ -320,7 +320,7 @@ async fn a_failed_metadata_scrub_is_retried_before_the_next_pass() -> anyhow::Re
 }
 
 /// Files whose paths differ only in numbers and ids are of one kind, except a log's last segment.
-fn kind(dir: &Path, path: &Path, all: &Files) -> String {
+pub(crate) fn kind(dir: &Path, path: &Path, all: &Files) -> String {
     let relative = path.strip_prefix(dir).expect("a file of the node");
     let name = match relative.starts_with("partitions") {
         true => Path::new("partitions").join(path.file_name().expect("a file")),

@@ -78,4 +78,5 @@ mod tiering;
 mod tls;
 mod traces;
 mod transactions;
+mod twins;
 mod workload;

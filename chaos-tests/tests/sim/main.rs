@@ -60,6 +60,12 @@ fn keys_are_linearizable_through_faults_and_compaction() {
 }
 
 #[test]
+fn damaged_indexes_change_no_lookup_read_or_deletion() {
+    let (good, said) = sim(&["--indexes", "--seed=1", "--windows=2"]);
+    assert!(good && said.contains("events retained"), "{said}");
+}
+
+#[test]
 fn clients_progress_despite_a_hung_disk_or_a_blocked_port() {
     let (good, said) =
         sim(&["--degraded", "--seeds=14..16", "--nodes=3", "--windows=1", "--jobs=2"]);
