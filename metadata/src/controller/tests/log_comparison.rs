@@ -1,4 +1,8 @@
-//! Elections of a partition whose ISR is empty.
+//! Elections of a partition whose ISR is empty: examples here, and every small case in the submodules.
+
+mod cases;
+mod documented;
+mod safety;
 
 use super::acts::Act;
 use super::world::World;
