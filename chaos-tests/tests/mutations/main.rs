@@ -3,7 +3,7 @@
 //! that goes, the text that replaces it, and which tests have to fail.
 //!
 //! `cargo test` only checks that each mutation still applies: its text must be in the sources
-//! exactly once. Applying them builds and runs the cores' tests some forty times:
+//! exactly once. Applying them builds and runs the cores' tests once for each:
 //!
 //! `cargo test --workspace --test mutations -- --ignored --nocapture`. Only the tests that a file
 //! names are run. `MUTATION=05` selects mutations by prefix, and runs the tests that any file names,
@@ -40,13 +40,21 @@ struct Mutation {
     find: String,
     replace: String,
     /// Names of scripts, those of the controller with `c/`; `walk`; `model`; `unit/CRATE/TEST` for a
-    /// test in the mutated file; for `bugs/` also tests in `shell_tests`.
+    /// test in the mutated crate; for `bugs/` also tests in `shell_tests`.
     caught_by: BTreeSet<String>,
 }
 
 /// Returns the package and the name of a `unit/` catcher.
 fn unit_test(catcher: &str) -> Option<(&str, &str)> {
     catcher.strip_prefix("unit/")?.split_once('/')
+}
+
+/// Whether a source file in `path` contains `text`.
+fn contains(path: &Path, text: &str) -> bool {
+    match fs::read_dir(path) {
+        Ok(mut entries) => entries.any(|entry| contains(&entry.expect("entry").path(), text)),
+        Err(_) => path.extension().is_some_and(|it| it == "rs") && read(path).contains(text),
+    }
 }
 
 fn mutations() -> Vec<Mutation> {
@@ -106,8 +114,10 @@ fn every_mutation_applies_and_names_who_catches_it() {
                 Some(story) => root().join(STORIES).join(format!("{story}.txt")),
                 None => root().join(SCRIPTS).join(format!("{catcher}.txt")),
             };
-            let is_unit =
-                unit_test(catcher).is_some_and(|(_, test)| text.contains(&format!("fn {test}(")));
+            let is_unit = unit_test(catcher).is_some_and(|(_, test)| {
+                let (package, _) = mutation.file.split_once("/src/").expect("a source file");
+                contains(&root().join(package).join("src"), &format!("fn {test}("))
+            });
             let known = is_unit || catcher == "walk" || catcher == "model" || story.is_file();
             assert!(known, "{}: there is no `{catcher}`", mutation.name);
         }

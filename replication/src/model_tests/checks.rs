@@ -14,7 +14,7 @@ pub(super) struct Rule {
     pub(super) holds: fn(&World) -> Result<(), String>,
 }
 
-pub(super) const RULES: [Rule; 12] = [
+pub(super) const RULES: [Rule; 13] = [
     Rule { name: "leader completeness", holds: World::leader_has_everything },
     Rule { name: "leader candidate completeness", holds: World::candidates_have_everything },
     Rule { name: "replication quorum superset", holds: World::leader_waits_for_the_isr },
@@ -27,6 +27,7 @@ pub(super) const RULES: [Rule; 12] = [
     Rule { name: "nobody eligible beside an ISR that commits", holds: World::eligible_if_needed },
     Rule { name: "acknowledged is committed", holds: World::acknowledged_is_committed },
     Rule { name: "one leader an epoch", holds: World::epochs_are_led_once },
+    Rule { name: "no loss is accepted without consent", holds: World::no_loss_is_accepted },
 ];
 
 impl World {
@@ -109,7 +110,10 @@ impl World {
         for (index, node) in self.nodes.iter().enumerate() {
             // Who has just lost power is found out when it registers.
             let unnoticed = self.memory && self.robbed.contains(&index) && node.process.is_none();
-            if unnoticed || !candidates().any(|id| *id == node.id) {
+            // A damaged replica stays a candidate, but must not be elected with records missing.
+            let is_elected = partition.leader == Some(node.id) && node.process.is_some();
+            let is_excused = node.disk.damage.is_some() && !is_elected;
+            if unnoticed || is_excused || !candidates().any(|id| *id == node.id) {
                 continue;
             }
             for (&id, &offset) in &self.acknowledged {
@@ -193,15 +197,23 @@ impl World {
     }
 
     /// Committed records are on stable storage of as many nodes as an acknowledgement
-    /// needs, so that fewer lost disks lose nothing.
+    /// needs, so that fewer lost disks lose nothing. A damaged disk is one of those.
     fn a_minimum_has_it(&self) -> Result<(), String> {
-        let has = |node: &&Node| node.disk.stable().starts_with(&self.committed);
+        let has = |node: &&Node| {
+            node.disk.damage.is_some() || node.disk.stable().starts_with(&self.committed)
+        };
         let count = self.nodes.iter().filter(has).count();
         let least = self.least_min_isr;
         if self.memory || count >= least {
             return Ok(());
         }
         Err(format!("{count} nodes have all of {:?}, less than {least}", self.committed))
+    }
+
+    /// The only consent in this model is `durability=memory`.
+    fn no_loss_is_accepted(&self) -> Result<(), String> {
+        let losses = self.image().losses.0.get(&self.partition).filter(|_| !self.memory);
+        losses.map_or(Ok(()), |losses| Err(format!("{losses:?}")))
     }
 
     fn fenced_are_outside(&self) -> Result<(), String> {

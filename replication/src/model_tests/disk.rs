@@ -6,6 +6,21 @@ use ottla_proto::{LeaderEpoch, Offset};
 /// A record: who wrote it under which epoch.
 pub(super) type Record = (LeaderEpoch, RequestId);
 
+/// What can happen to the files of a stopped node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Damage {
+    /// Recovery finds damage, but every record can be repaired.
+    Repairable,
+    /// The last records are gone, and recovery notices.
+    LostTail,
+    /// The last records are gone, and nothing shows it.
+    Traceless,
+}
+
+impl Damage {
+    pub(super) const ALL: [Self; 3] = [Self::Repairable, Self::LostTail, Self::Traceless];
+}
+
 /// What stays when the process goes.
 #[derive(Clone, Default, Hash)]
 pub(super) struct Disk {
@@ -15,6 +30,8 @@ pub(super) struct Disk {
     epochs: Vec<(LeaderEpoch, usize)>,
     /// As the last process knew it.
     pub(super) watermark: Offset,
+    /// Lasts until the replica is in sync again, as the marks of a real log do.
+    pub(super) damage: Option<Damage>,
 }
 
 impl Disk {
@@ -55,6 +72,19 @@ impl Disk {
         let at = self.epochs.iter().rposition(|(known, _)| *known <= epoch)?;
         let end = self.epochs.get(at + 1).map_or(self.log.len(), |(_, start)| *start);
         Some(EpochEnd { epoch: self.epochs[at].0, end: end as u64 })
+    }
+
+    /// Damages the log. `records` are lost from its end, unless the damage is repairable.
+    pub(super) fn damage(&mut self, damage: Damage, records: usize) {
+        self.damage = Some(damage);
+        if damage != Damage::Repairable {
+            self.synced = self.log.len().saturating_sub(records);
+            self.lose(0);
+        }
+    }
+
+    pub(super) fn is_suspect(&self) -> bool {
+        matches!(self.damage, Some(Damage::Repairable | Damage::LostTail))
     }
 
     /// Power loss: of what was not synced, `kept` records are there by chance.

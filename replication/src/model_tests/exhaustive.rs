@@ -14,6 +14,7 @@
 //! not symmetric, because the assignment has an order.
 
 use super::checks::RULES;
+use super::disk::Damage;
 use super::happen::Action;
 use super::node::{LAG_MAX, Node};
 use super::said::Said;
@@ -38,6 +39,7 @@ const ASSERTIONS: &str = "no assertion fails";
 struct Faults {
     writes: u8,
     crashes: u8,
+    damages: u8,
     fences: u8,
     reconnects: u8,
     /// Messages that arrive twice.
@@ -161,6 +163,7 @@ impl Faults {
         let kind = match action {
             Action::Produce { .. } => &mut self.writes,
             Action::Crash { .. } => &mut self.crashes,
+            Action::Damage { .. } => &mut self.damages,
             Action::Fence(_) => &mut self.fences,
             Action::Reconnect(_) => &mut self.reconnects,
             Action::Repeat(_) => &mut self.repeats,
@@ -178,6 +181,13 @@ impl State {
         let (world, left) = (&self.world, &self.left);
         let broker = &world.image().brokers[&world.nodes[node].id];
         let Some(process) = &world.nodes[node].process else {
+            if left.damages > 0 && world.tolerates_damage(node) {
+                actions.extend(Damage::ALL.map(|damage| Action::Damage {
+                    node,
+                    damage,
+                    records: 1,
+                }));
+            }
             return actions.push(Action::Restart(node));
         };
         if process.image + 1 < world.images.len() {
@@ -268,6 +278,7 @@ fn explore(situation: Situation, faults: Faults, events: usize) {
 const ONE: Faults = Faults {
     writes: 1,
     crashes: 1,
+    damages: 0,
     fences: 1,
     reconnects: 1,
     repeats: 0,
@@ -283,6 +294,9 @@ const TWICE: Faults = Faults { repeats: 1, ..ONE };
 
 /// Where power is lost and messages come late, and little else goes wrong.
 const POWER: Faults = Faults { fences: 0, reconnects: 0, lags: 0, ..TWICE };
+
+/// The files of one stopped node are damaged.
+const DAMAGE: Faults = Faults { damages: 1, reconnects: 0, lags: 0, ..ONE };
 
 /// Messages on their way at once.
 const NETWORK: usize = 4;
@@ -320,4 +334,5 @@ situations! {
     a_record_is_in_page_caches: Cached, ONE;
     one_that_was_to_join_has_restarted: JoiningAgain, POWER;
     acknowledged_means_more_from_now_on: Hardened, POWER;
+    a_log_is_damaged_before_an_election: Leaderless, DAMAGE;
 }

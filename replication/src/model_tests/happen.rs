@@ -1,6 +1,7 @@
 //! What can happen, one thing at a time. Two drivers choose: chance (`mod`), and a
 //! model checker that tries everything (`exhaustive`).
 
+use super::disk::Damage;
 use super::said::Said;
 use super::world::{NODES, World, index_of};
 use crate::core::{Event, Millis};
@@ -31,6 +32,8 @@ pub(super) enum Action {
     /// A machine loses power, and of what it had not synced all but `kept` records.
     /// The controller hears of it now, or from the next process of that node.
     Crash { node: usize, kept: usize, noticed: bool },
+    /// The files of a stopped node are damaged, which may remove its last `records`.
+    Damage { node: usize, damage: Damage, records: usize },
     /// A new process on a machine that has power again.
     Restart(usize),
     /// The controller fences a node.
@@ -51,7 +54,30 @@ pub(super) enum Action {
 impl World {
     /// One thing happens, as the number says.
     pub(super) fn happen(&mut self, choice: u32) {
-        if let Some(action) = self.drawn(choice) {
+        self.step(self.drawn(choice));
+    }
+
+    /// Like [`happen`](Self::happen), but some choices stop two or three nodes and damage one of them,
+    /// because logs are compared only when no member of the ISR is left.
+    pub(super) fn happen_with_damage(&mut self, choice: u32) {
+        let [what, first, how, records] = choice.to_le_bytes().map(usize::from);
+        if what % 64 == 63 {
+            for node in (first..first + 2 + first / 3 % 2).map(|it| it % 3) {
+                let crash = Action::Crash { node, kept: how % 2, noticed: how / 2 % 4 > 0 };
+                self.step(Some(crash));
+            }
+            let (node, damage) = ((first + first / 6 % 2) % 3, Damage::ALL[how / 8 % 3]);
+            let action = Action::Damage { node, damage, records: 1 + records % 4 };
+            return self.step(self.tolerates_damage(node).then_some(action));
+        }
+        // A new minimum clears the ELR, which can leave the damaged replica as the only candidate.
+        let is_tolerated =
+            |it: &Action| !matches!(it, Action::Configure(_)) || self.damaged().is_none();
+        self.step(self.drawn(choice).filter(is_tolerated));
+    }
+
+    fn step(&mut self, action: Option<Action>) {
+        if let Some(action) = action {
             self.act(action);
         }
         self.collect();
@@ -112,6 +138,9 @@ impl World {
             Action::Produce { node, all } => self.produce(node, all),
             Action::Pass(millis) => self.pass(millis),
             Action::Crash { node, kept, noticed } => self.crash(node, kept, noticed),
+            Action::Damage { node, damage, records } => {
+                self.nodes[node].disk.damage(damage, records)
+            }
             Action::Restart(node) => self.restart(node),
             Action::Fence(node) => self.heartbeat(node, true),
             Action::Unfence(node) => self.unfence_running(node),

@@ -1,6 +1,7 @@
 //! Three replicas, the real controller, and everything that can go wrong between
 //! them: messages lost, repeated and reordered, connections opened anew, metadata
-//! late, syncs slow, machines that lose power and what they had not synced.
+//! late, syncs slow, machines that lose power and what they had not synced, and
+//! files that are damaged while their node is down.
 //!
 //! One world (`world`, `happen`), one set of rules (`checks`), two explorers: chance,
 //! here, and a model checker that tries everything within bounds (`exhaustive`).
@@ -42,12 +43,36 @@ fn three_replicas_keep_what_they_acknowledged_at_level_5() {
     walk(FeatureLevel(5));
 }
 
+#[test]
+fn three_replicas_keep_what_they_acknowledged_despite_a_damaged_node() {
+    let (acknowledged, suspect_reports) = (Cell::new(0), Cell::new(0));
+    let outcome = runner().run(&choices(), |choices| {
+        let mut world = World::new(false, RETRY_BACKOFF, FeatureLevel::NEWEST);
+        for choice in choices {
+            world.happen_with_damage(choice);
+        }
+        world.heal();
+        acknowledged.update(|it| it + world.acknowledged.len());
+        suspect_reports.update(|it| it + world.suspect_reports);
+        Ok(())
+    });
+    outcome.unwrap_or_else(|failure| panic!("{failure}"));
+    let (acknowledged, suspect_reports) = (acknowledged.get(), suspect_reports.get());
+    assert!(acknowledged > HISTORIES as usize * 3, "{acknowledged} acknowledged");
+    assert!(suspect_reports > HISTORIES as usize, "{suspect_reports} reports of suspect logs");
+}
+
+fn runner() -> TestRunner {
+    TestRunner::new(Config { cases: HISTORIES, failure_persistence: None, ..Config::default() })
+}
+
+fn choices() -> impl Strategy<Value = Vec<u32>> {
+    proptest::collection::vec(any::<u32>(), EVENTS / 4..EVENTS)
+}
+
 fn walk(level: FeatureLevel) {
     let (acknowledged, truncations) = (Cell::new(0), Cell::new(0));
-    let config = Config { cases: HISTORIES, failure_persistence: None, ..Config::default() };
-    let mut runner = TestRunner::new(config);
-    let choices = proptest::collection::vec(any::<u32>(), EVENTS / 4..EVENTS);
-    let outcome = runner.run(&(any::<bool>(), choices), |(memory, choices)| {
+    let outcome = runner().run(&(any::<bool>(), choices()), |(memory, choices)| {
         let mut world = World::new(memory, RETRY_BACKOFF, level);
         for choice in choices {
             world.happen(choice);

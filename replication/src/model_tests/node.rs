@@ -137,7 +137,11 @@ impl Node {
         if let Some(process) = &mut self.process {
             let is_tick = matches!(event, Event::Tick);
             let effects = process.replica.step(event, now);
-            assert_eq!(process.replica.status().rejected_truncation, None, "no disk is damaged");
+            let status = process.replica.status();
+            assert_eq!(status.rejected_truncation, None, "the leader lacks committed records");
+            if status.was_in_sync {
+                self.disk.damage = None;
+            }
             let due = process.replica.next_deadline().is_some_and(|at| at <= now);
             assert!(!(is_tick && due), "a tick leaves something due: it would go on for ever");
             self.apply(effects, records, now);

@@ -42,6 +42,9 @@ pub(super) enum Situation {
     /// The leader and the third have committed a record in their page caches. From now on
     /// `durability` is `disk`, and nobody but the controller has heard of it.
     Hardened,
+    /// The leader and the second have committed a record, and then lost power. The third lacks
+    /// the record and is running.
+    Leaderless,
 }
 
 impl Situation {
@@ -74,6 +77,12 @@ impl Situation {
                 world.play([Action::Fence(second), Action::Rounds(QUIET)]);
                 world.commit_cached(leader, &[third]);
                 world.play([Action::Durability("disk")]);
+            }
+            Self::Leaderless => {
+                world.leave_behind(leader, second, third);
+                world.play([crash(leader, true), crash(second, true)]);
+                world.play([Action::Unfence(third), Action::Tell { node: third, newest: true }]);
+                world.network.clear();
             }
         }
         world

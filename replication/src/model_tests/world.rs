@@ -1,6 +1,6 @@
 //! Three nodes, the real controller, and a network that loses and reorders.
 
-use super::disk::Record;
+use super::disk::{Damage, Record};
 use super::node::{LAG_MAX, Node, Process};
 use super::said::{Call, Message, Said};
 use crate::core::{Acks, AlterOutcome, Millis, RequestId};
@@ -8,7 +8,7 @@ use crate::local::log_reports::summary;
 use crate::local::manager::view;
 use ottla_metadata::controller::{
     AlterPartition, AlterTopicConfig, Command, Controller, ControllerOptions, CreateTopic,
-    Heartbeat, IsrProposal, MAX_REPORTED_EPOCHS, RegisterBroker, Reply, ReportLogs,
+    Heartbeat, IsrProposal, LogCondition, MAX_REPORTED_EPOCHS, RegisterBroker, Reply, ReportLogs,
 };
 use ottla_metadata::image::Image;
 use ottla_metadata::records::{FeatureLevel, FeatureLevels};
@@ -55,6 +55,8 @@ pub(super) struct World {
     pub(super) stopped: BTreeMap<usize, BrokerEpoch>,
     /// The smallest min.insync.replicas there ever was.
     pub(super) least_min_isr: usize,
+    /// Reports of suspect logs so far.
+    pub(super) suspect_reports: usize,
 }
 
 impl World {
@@ -83,6 +85,7 @@ impl World {
             robbed: BTreeSet::new(),
             stopped: BTreeMap::new(),
             least_min_isr: 2,
+            suspect_reports: 0,
         };
         let registered: Vec<_> = (0..3).map(|index| (index, world.register(index))).collect();
         (0..3).for_each(|index| world.unfence(index));
@@ -205,6 +208,22 @@ impl World {
         }
     }
 
+    /// The node with damaged files, if any. Three replicas tolerate one.
+    pub(super) fn damaged(&self) -> Option<&Node> {
+        self.nodes.iter().find(|node| node.disk.damage.is_some())
+    }
+
+    /// Whether damage to this node is within the fault model: it is stopped, no other is damaged, and
+    /// every committed record is promised to be on a second disk.
+    pub(super) fn tolerates_damage(&self, index: usize) -> bool {
+        let partition = self.partition();
+        self.nodes[index].process.is_none()
+            && self.damaged().is_none()
+            && !self.memory
+            && self.image().effective_min_isr(self.partition) >= Some(2)
+            && partition.isr.len() + partition.elr.len() >= 2
+    }
+
     pub(super) fn restart(&mut self, index: usize) {
         if self.nodes[index].process.is_none() {
             let (broker_epoch, incarnation) = self.register(index);
@@ -274,8 +293,12 @@ impl World {
         let mut epochs: Vec<_> = disk.log.iter().map(|record| record.0).zip(0..).collect();
         epochs.dedup_by_key(|(epoch, _)| *epoch);
         epochs.drain(..epochs.len().saturating_sub(MAX_REPORTED_EPOCHS));
-        let logs =
-            vec![(self.partition, summary(&status, (epochs, disk.state().end), false, true))];
+        // Damage without a trace is survived only if the other replicas return within the wait.
+        let has_waited = self.nodes.iter().all(|it| it.disk.damage != Some(Damage::Traceless));
+        let mut log = summary(&status, (epochs, disk.state().end), disk.is_suspect(), has_waited);
+        log.has_lost_tail = disk.damage == Some(Damage::LostTail);
+        self.suspect_reports += usize::from(log.condition == LogCondition::Suspect);
+        let logs = vec![(self.partition, log)];
         let report = ReportLogs { node_id: *id, broker_epoch: process.broker_epoch, logs };
         self.submit(Command::ReportLogs(report)).expect("a current registration");
     }
