@@ -43,7 +43,19 @@ pub enum LogError {
         /// The file being written.
         path: PathBuf,
     },
-    /// An earlier disk error took the log offline: only reads work until it is reopened.
+    /// A bug has made the state of the log or its journal inconsistent, so it is offline now.
+    #[error(
+        "{path}: internal error: expected that {invariant} ({state}); restart the node and report this bug"
+    )]
+    Invariant {
+        /// The active segment, or the active file of the journal.
+        path: PathBuf,
+        /// The condition that does not hold.
+        invariant: &'static str,
+        /// The offsets and sizes at that moment.
+        state: String,
+    },
+    /// An earlier error took the log offline: only reads work until it is reopened.
     #[error("log is offline: {reason}")]
     Offline {
         /// The first error.

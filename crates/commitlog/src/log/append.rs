@@ -64,7 +64,7 @@ impl Log {
     ) -> Result<Appended, LogError> {
         let appended =
             self.try_append_as_leader(&mut batches, epoch, now_ms, AppendMode::WriteThrough)?;
-        Ok(appended.expect("only the cache declines"))
+        appended.ok_or_else(|| self.state.read().violation("only the cache declines an append"))
     }
 
     /// The same in a given mode. Returns `None` and leaves `batches` if the cache cannot take them.
@@ -142,7 +142,7 @@ impl Log {
     /// As [`Log::append_as_leader`], and `NotContiguous`.
     pub fn append_as_follower(&self, batches: Bytes) -> Result<Appended, LogError> {
         let appended = self.try_append_as_follower(&batches, AppendMode::WriteThrough)?;
-        Ok(appended.expect("only the cache declines"))
+        appended.ok_or_else(|| self.state.read().violation("only the cache declines an append"))
     }
 
     /// The same in a given mode. Returns `None` if the cache cannot take the batches.
@@ -271,19 +271,26 @@ impl Log {
         };
         let Some((slot, runs)) = stored else { return Ok(false) };
         let chunks = is_journaled.then(|| runs.iter().map(|run| run.bytes.clone()).collect());
+        {
+            let state = self.state.read();
+            let is_unchanged = state.end == first.base_offset && state.active().size == slot.size;
+            state.ensure(is_unchanged, "only the writer moves the log end")?;
+        }
         // Memory first: a reader that sees the new end finds the data there.
         self.tail.push(runs);
+        let mut checked = Ok(());
         let noted = self.note_producers(&slot.segment, steps, |state| {
-            assert_eq!(state.end, first.base_offset, "only the writer moves the end");
             state.keep_for_journal(chunks, size as u64, last.next_offset());
-            let active = state.slots_mut().last_mut().expect("a log has at least one segment");
-            active.size += size as u64;
+            if let Some(active) = state.slots_mut().last_mut() {
+                active.size += size as u64;
+            }
             state.end = last.next_offset();
             state.unsynced.add(size, now_ms);
             state.appended_bytes += size as u64;
+            checked = state.check_invariants();
         });
         self.count(first.base_offset, last.next_offset(), size);
-        noted.map(|()| true)
+        noted.and(checked).map(|()| true)
     }
 
     fn write_through(
@@ -300,6 +307,11 @@ impl Log {
             .roll_if_full(config, size, headers)
             .and_then(|slot| self.make_room_for(&slot, steps).map(|()| slot))
             .inspect_err(|_| self.forget_epochs_beyond_end(writer))?;
+        {
+            let (state, epoch) = (self.state.read(), headers.last().map(|it| it.leader_epoch));
+            state
+                .ensure(state.epochs.last() == epoch, "an epoch is recorded before its records")?;
+        }
         let buffers: Vec<&[u8]> = runs.iter().map(|run| &run.bytes[..]).collect();
         if let Err(error) = slot.segment.file.write_all_at(slot.size, &buffers) {
             self.forget_epochs_beyond_end(writer);
@@ -397,7 +409,7 @@ impl Log {
             return error;
         }
         let mut state = self.state.write();
-        if state.offline.is_none() {
+        if state.check_online().is_ok() {
             state.synced = state.end;
             state.unsynced = Unsynced::default();
         }

@@ -42,14 +42,12 @@ impl Epochs {
         after.checked_sub(1).map(|index| self.0[index].0)
     }
 
-    /// Notes that `epoch` starts at `start`, unless it is known. Removes entries from `start`
-    /// on, which are false then. Returns whether anything changed. Callers have refused an
-    /// epoch below the last.
+    /// Notes that `epoch` starts at `start`, if it is above the last epoch. Removes entries from
+    /// `start` on, which are false then. Returns whether anything changed.
     pub(crate) fn assign(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
-        if self.last() == Some(epoch) {
+        if self.last() >= Some(epoch) {
             return false;
         }
-        assert!(self.last() < Some(epoch), "epochs are assigned in order");
         self.0.retain(|(_, known)| *known < start);
         self.0.push((epoch, start));
         true

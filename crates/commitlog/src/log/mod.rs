@@ -30,6 +30,8 @@
 //! - **Indexes, snapshots:** rebuilt.
 //! - **Read:** only that read fails. **Open:** fails with the file's name; nothing is cut.
 //!
+//! A violated invariant also takes the log offline (`invariants`).
+//!
 //! An offline log refuses changes with the first error. Reads go on, nothing that was synced
 //! is lost, and the log opens again. `tests/every_fault.rs` fails each disk call of each
 //! change once, in every way, then cuts the power.
@@ -42,6 +44,7 @@ mod evidence;
 mod held;
 pub(crate) mod holes;
 mod index;
+mod invariants;
 pub(crate) mod journal;
 pub(crate) mod keys;
 mod open;
@@ -104,8 +107,8 @@ use recovery_point::Points;
 use segment::Segment;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
 
 /// Largest segment, in bytes: positions in it have 31 bits, as in Kafka.
 pub(crate) const MAX_SEGMENT_BYTES: u64 = i32::MAX as u64;
@@ -223,8 +226,8 @@ struct State {
     purge_horizon: Option<Offset>,
     /// Compaction has met corrupt data.
     uncleanable: bool,
-    /// The first error of a write or sync.
-    offline: Option<String>,
+    /// The first failed write, sync or invariant. A check can set it under the read lock.
+    offline: OnceLock<String>,
 }
 
 /// Appended data that is not synced yet.
@@ -264,13 +267,6 @@ impl State {
 
     fn active(&self) -> &Slot {
         self.slots.last().expect("a log has at least one segment")
-    }
-
-    fn check_online(&self) -> Result<(), LogError> {
-        match &self.offline {
-            None => Ok(()),
-            Some(reason) => Err(LogError::Offline { reason: reason.clone() }),
-        }
     }
 }
 
@@ -314,7 +310,7 @@ impl Log {
     /// Why the log refuses changes, if it does.
     #[must_use]
     pub fn offline_reason(&self) -> Option<String> {
-        self.state.read().offline.clone()
+        self.state.read().offline.get().cloned()
     }
 
     /// Bytes in the log's segments.
@@ -370,10 +366,8 @@ impl Log {
             }
             error => error,
         };
-        let mut state = self.state.write();
-        if state.offline.is_none() {
+        if self.state.write().offline.set(error.to_string()).is_ok() {
             tracing::error!(dir = %self.dir.display(), %error, "taking the log offline");
-            state.offline = Some(error.to_string());
         }
         error
     }
@@ -446,14 +440,14 @@ impl Log {
         self.points.lock().cancel();
         self.sync_index();
         self.write_out(&writer);
-        self.state.write().offline.get_or_insert_with(|| "it is closed".to_owned());
+        self.state.write().offline.get_or_init(|| "it is closed".to_owned());
         Ok(())
     }
 
     /// To be called before the log is deleted from the disk: it takes no more changes, writes
     /// nothing when it is dropped, and is never restored from the journal.
     pub fn discard(&self) {
-        self.state.write().offline.get_or_insert_with(|| "it is being deleted".to_owned());
+        self.state.write().offline.get_or_init(|| "it is being deleted".to_owned());
         self.points.lock().cancel();
         let slots = self.state.read().slots.clone();
         slots.iter().for_each(|slot| slot.segment.retire());
@@ -491,7 +485,7 @@ impl Log {
 
 impl Drop for Log {
     fn drop(&mut self) {
-        if self.state.get_mut().offline.is_none() && self.write_back().is_ok() {
+        if self.state.get_mut().check_online().is_ok() && self.write_back().is_ok() {
             self.write_out(&self.writer.lock());
         }
     }

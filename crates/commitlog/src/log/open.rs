@@ -107,7 +107,7 @@ impl Log {
             clean_to: compact::read_clean(shared.vfs(), dir, end)?,
             purge_horizon: compact::read_horizon(shared.vfs(), dir)?,
             uncleanable: false,
-            offline: None,
+            offline: Default::default(),
         };
         state.active().segment.flush_index_if_due(vfs);
         let points = Points::new(point.map(|it| (it.segment, it.position)));
@@ -178,7 +178,7 @@ impl State {
             clean_to: 0,
             purge_horizon: None,
             uncleanable: false,
-            offline: None,
+            offline: Default::default(),
         }
     }
 }

@@ -197,7 +197,7 @@ impl Log {
         let is_damaged = self.has_lost_producers() || !self.damage.lock().is_empty();
         let (is_extended, state) = (self.config().extends_checkpoints, self.state.read());
         let lacks_format = !is_extended && state.producers.has_seen_transactions();
-        if is_damaged || lacks_format || state.offline.is_some() || state.start == state.end {
+        if is_damaged || lacks_format || state.check_online().is_err() || state.start == state.end {
             return 0;
         }
         state.active().size.saturating_sub(written.map_or(0, |(_, position)| position))
@@ -215,8 +215,8 @@ impl Log {
         let (mut aborted, is_extended) = (segment.aborted.lock(), config.extends_checkpoints);
         let mut files = Vec::from_iter(aborted.write(index_files)?);
         let state = self.state.read();
-        let is_possible =
-            state.offline.is_none() && (is_extended || !state.producers.has_seen_transactions());
+        let is_possible = state.check_online().is_ok()
+            && (is_extended || !state.producers.has_seen_transactions());
         let Some(epoch) = state.epochs.epoch_of(state.end - 1).filter(|_| is_possible) else {
             return Ok(Vec::new());
         };

@@ -96,6 +96,11 @@ impl Log {
         let (active, end) = {
             let state = self.state.read();
             state.check_online()?; // a sync may have failed while we waited
+            // Otherwise the new file would replace the active one.
+            state.ensure(
+                state.active().segment.base < state.end,
+                "a finished segment has records",
+            )?;
             (state.active().clone(), state.end)
         };
         // The sync reports a failed write.
@@ -109,13 +114,17 @@ impl Log {
         self.take_snapshot(end);
         self.sync_dir()?;
         let slot = Slot { segment: Arc::new(segment), size: 0 };
-        self.publish_slot(&mut self.state.write(), slot.clone());
+        self.state.write().publish_slot(slot.clone())?;
         active.segment.unpin(&self.shared.files);
         Ok(slot)
     }
+}
 
-    fn publish_slot(&self, state: &mut State, slot: Slot) {
-        assert_eq!(slot.segment.base, state.end, "a segment starts at the log end");
-        state.slots_mut().push(slot);
+impl State {
+    fn publish_slot(&mut self, slot: Slot) -> Result<(), LogError> {
+        self.ensure(slot.segment.base == self.end, "a segment starts at the log end")?;
+        self.ensure(self.synced == self.end, "a finished segment is synced")?;
+        self.slots_mut().push(slot);
+        self.check_invariants()
     }
 }

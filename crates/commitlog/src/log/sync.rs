@@ -81,10 +81,12 @@ impl Log {
         self.sync_file(segment)
             .inspect_err(|_| self.state.write().depends_on_journal |= depended)?;
         let mut state = self.state.write();
-        assert!(end <= state.end, "the gate keeps truncations out");
+        let is_active = state.active().segment.base == segment.base;
+        state.ensure(is_active && end <= state.end, "no roll or truncation overlaps a sync")?;
         // The journal may have covered more meanwhile.
         let records = end.saturating_sub(state.synced);
         state.synced += records;
+        state.check_invariants()?;
         drop(state);
         let figures = self.shared.figures();
         figures.sync_appends.add(covered.appends);
@@ -128,7 +130,7 @@ impl Log {
         }
         let mut state = self.state.write();
         let records = state.end.saturating_sub(state.synced);
-        if records == 0 || state.offline.is_some() {
+        if records == 0 || state.offline.get().is_some() {
             return false;
         }
         let Unsynced { since_ms, .. } = &mut state.unsynced;

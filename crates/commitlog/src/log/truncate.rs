@@ -100,11 +100,14 @@ impl Log {
         let removed = {
             let mut state = self.state.write();
             let keep = state.slot_of(segment.base) + 1;
+            let shrinks = position <= state.slots[keep - 1].size && new_end <= state.end;
+            state.ensure(shrinks, "a truncation shortens the log")?;
             let removed = state.slots_mut().split_off(keep);
             state.slots_mut()[keep - 1].size = position;
             state.generation += 1;
             state.end = new_end;
             state.synced = state.synced.min(new_end);
+            state.check_invariants()?;
             removed
         };
         self.tail.truncate(new_end);
@@ -127,7 +130,7 @@ impl Log {
         }
         let mut state = self.state.write();
         (state.synced, state.unsynced) = (new_end, Unsynced::default());
-        Ok(())
+        state.check_invariants()
     }
 
     /// Removes a segment's files. Missing files are no error.
@@ -231,6 +234,7 @@ impl Log {
             state.snapshot = producers.as_ref().map(|_| start).or(state.snapshot);
             state.producers = producers.unwrap_or_default();
             state.generation += 1;
+            state.check_invariants()?;
             kept
         };
         self.tail.truncate(0);
@@ -300,6 +304,10 @@ impl Log {
             // A concurrent call has deleted more.
             return Ok(());
         }
+        {
+            let state = self.state.read();
+            state.ensure(start <= state.synced, "only synced records are deleted")?;
+        }
         let unwritten = self.write_first_snapshot(self.derive_first_snapshot(start))?;
         self.write_start(start)?;
         let (removed, changes_epochs) = {
@@ -307,6 +315,7 @@ impl Log {
             state.start = start;
             let first = state.slot_of(start);
             let removed: Vec<Slot> = state.slots_mut().drain(..first).collect();
+            state.check_invariants()?;
             (removed, state.epochs.raise_start(start))
         };
         for gone in &removed {

@@ -66,9 +66,14 @@ impl Log {
         {
             let state = self.state.read();
             state.check_online()?;
-            if state.generation != generation || place_of(&state.slots, old).is_none() {
+            let Some(at) = place_of(&state.slots, old).filter(|_| state.generation == generation)
+            else {
                 return Ok(false);
-            }
+            };
+            // After a crash, recovery would remove every segment in the swap file's range.
+            let next = state.slots[at + old.len()].segment.base;
+            let fits = new.slot.segment.base == base && end == next;
+            state.ensure(fits, "a rewritten segment covers the offsets of those it replaces")?;
         }
         let own = self.purge_horizon();
         // This log may have purged the tombstones of refetched records meanwhile.
@@ -94,9 +99,11 @@ impl Log {
         let slot = new.slot.clone();
         {
             let mut state = self.state.write();
-            let at = place_of(&state.slots, old).expect("nobody else changes finished segments");
+            let at = place_of(&state.slots, old)
+                .ok_or_else(|| state.violation("no other change overlaps a swap"))?;
             state.slots_mut().splice(at..at + old.len(), [new.slot]);
             state.purge_horizon = lowered.or(state.purge_horizon);
+            state.check_invariants()?;
         }
         // A reader of the old segments must neither use the new files nor overwrite them.
         old.iter().for_each(|slot| slot.segment.retire());

@@ -81,6 +81,6 @@ impl Checkpoint {
         if self.synced.load(SeqCst) < self.total {
             return Err(LogError::Offline { reason: "a log could not be synced".to_owned() });
         }
-        self.journal.release(self.first_sequence)
+        self.journal.release(self.first_sequence, self.total)
     }
 }

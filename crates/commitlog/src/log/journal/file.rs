@@ -53,7 +53,7 @@ impl Dependent {
 }
 
 pub(super) struct JournalFile {
-    path: PathBuf,
+    pub(super) path: PathBuf,
     /// Created by the first append.
     pub(super) file: Option<Arc<dyn VfsFile>>,
     /// The end of the last frame.

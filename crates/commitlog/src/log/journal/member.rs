@@ -42,10 +42,19 @@ impl State {
         }
     }
 
+    /// Whether replay would write the bytes that wait for the journal to their place in the segment.
+    pub(in crate::log) fn is_tail_at_end(&self) -> bool {
+        let active = self.active();
+        self.unsynced.tail.as_ref().is_none_or(|tail| {
+            (tail.segment, tail.end) == (active.segment.base, self.end)
+                && tail.position + self.unsynced.bytes == active.size
+        })
+    }
+
     /// False while an earlier sync is in flight: the tail then does not start at `synced`.
     fn fits_journal(&self) -> bool {
         let tail = self.unsynced.tail.as_ref();
-        self.offline.is_none() && tail.is_some_and(|tail| tail.start == self.synced)
+        tail.is_some_and(|tail| tail.start == self.synced) && self.check_online().is_ok()
     }
 }
 
@@ -119,6 +128,7 @@ impl Log {
         self.shared.figures().sync_wait_micros.add_duration(waited);
         let mut state = self.state.write();
         state.check_online()?;
+        state.ensure(tail.end <= state.end, "no truncation overlaps a commit")?;
         state.synced = state.synced.max(tail.end);
         Ok(state.synced)
     }
@@ -146,6 +156,7 @@ impl Log {
     /// `writer` but not `gate`.
     pub(in crate::log) fn leave_journal(&self, writer: &mut Writer) -> Result<(), LogError> {
         let Some(member) = &self.journal else { return Ok(()) };
+        self.state.read().check_online()?;
         // Without its tail, no commit can add a record after the one that forgets.
         self.state.write().unsynced.tail = None;
         self.sync_dependents()?;

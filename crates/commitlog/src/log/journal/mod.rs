@@ -18,6 +18,7 @@ mod contents;
 mod epochs;
 mod file;
 mod frame;
+mod invariants;
 mod member;
 mod reader;
 mod replay;
@@ -96,7 +97,7 @@ struct State {
     sequence: u64,
     /// The log that the last frame forgot. The next frame repeats that, in case this one is damaged.
     forgotten: Option<String>,
-    /// The first I/O error. A failed fdatasync is never retried.
+    /// The first I/O error or violated invariant. A failed fdatasync is never retried.
     failure: Option<String>,
 }
 
@@ -319,11 +320,11 @@ impl Journal {
         state.note_failure(written)?;
         state.sequence += 1;
         state.forgotten = None;
-        Ok(())
+        state.check_online()
     }
 
-    /// Frees the file that starts with `first_sequence`, after its checkpoint.
-    fn release(&self, first_sequence: u64) -> Result<(), LogError> {
+    /// Frees the file that starts with `first_sequence`, after its checkpoint has synced `synced_logs`.
+    fn release(&self, first_sequence: u64, synced_logs: usize) -> Result<(), LogError> {
         // Its first page may have left the cache, and commits must not wait while that is read.
         let file = self.state.lock().previous.file.clone();
         drop(file.map(|it| it.read_at(0, 1, &mut Vec::new())));
@@ -334,6 +335,8 @@ impl Journal {
         if state.previous.first_sequence() != Some(first_sequence) {
             return Ok(());
         }
+        let is_covered = state.previous.logs.len() <= synced_logs;
+        state.ensure(is_covered, "a checkpoint syncs every log of its file")?;
         if self.volume.is_some() {
             // A volume without frames could not be told from a blank one.
             if state.active.len() == 0 {
@@ -344,7 +347,8 @@ impl Journal {
             parking_lot::MutexGuard::unlocked(&mut state, || self.link(&mut linked, needed))?;
         }
         let invalidated = state.previous.invalidate();
-        state.note_failure(invalidated)
+        state.note_failure(invalidated)?;
+        state.check_online()
     }
 
     /// Frees the space of the unused file, and switches to it if the journal is still larger than
@@ -435,12 +439,8 @@ impl State {
         frame
     }
 
-    fn check_online(&self) -> Result<(), LogError> {
-        self.failure.clone().map_or(Ok(()), |reason| Err(LogError::Offline { reason }))
-    }
-
     fn note_failure(&mut self, result: Result<(), LogError>) -> Result<(), LogError> {
-        if let Err(error @ LogError::Io { .. }) = &result {
+        if let Err(error @ (LogError::Io { .. } | LogError::Invariant { .. })) = &result {
             tracing::error!(%error, "the journal has failed");
             self.failure = Some(error.to_string());
         }

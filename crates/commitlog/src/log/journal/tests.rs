@@ -693,3 +693,57 @@ fn a_frame_takes_no_more_than_a_file_may_hold() {
     logs.iter().for_each(|log| append(log, &"x".repeat(1_000)).expect("appends"));
     assert_eq!(journal.commit(&logs).synced.iter().flatten().count(), 2);
 }
+
+#[test]
+fn an_inconsistent_journal_stops_before_it_writes() {
+    type Bug = fn(&mut State);
+    let bugs: [(&str, Bug); 2] = [
+        ("no sequence is reused", |it| it.sequence = it.active.first_sequence().expect("a frame")),
+        ("the frames are within the file", |it| it.active.allocated = 0),
+    ];
+    for (invariant, bug) in bugs {
+        let vfs = SimVfs::new();
+        let (journal, bystander) = (open(&vfs, LARGE), 1);
+        let logs = [0, bystander].map(|index| log(&journal, index));
+        assert!(write(&journal, &logs[0], "acknowledged"));
+        logs.iter().for_each(|log| append(log, "pending").expect("appends"));
+        bug(&mut journal.state.lock());
+        let changes = vfs.changes();
+        assert!(matches!(journal.commit(&logs[..1]).synced[..], [Some(Err(_))]));
+        assert!(logs[0].offline_reason().is_some_and(|it| it.contains(invariant)), "{invariant}");
+        journal.empty().expect_err("it keeps its files");
+        assert_eq!(vfs.changes(), changes);
+        assert_eq!(logs[bystander].sync().expect("syncs its own segment"), 1);
+        drop((journal, logs));
+        lose_tail(&vfs, 0);
+        assert_eq!(contents(&log(&open(&vfs, LARGE), 0)), ["acknowledged"]);
+    }
+}
+
+#[test]
+fn a_checkpoint_does_not_free_the_wrong_frames() {
+    type Bug = fn(&mut State);
+    let bugs: [(&str, Bug); 2] = [
+        ("the active file has the newest frames", |it| {
+            std::mem::swap(&mut it.active, &mut it.previous)
+        }),
+        ("a checkpoint syncs every log of its file", |it| {
+            it.previous.logs.extend(it.active.logs.clone())
+        }),
+    ];
+    for (invariant, bug) in bugs {
+        let vfs = SimVfs::new();
+        let journal = open(&vfs, LARGE);
+        let logs = [0, 1].map(|index| log(&journal, index));
+        assert!(write(&journal, &logs[0], "older"));
+        assert!(journal.shrink(0).expect("switches files").needs_checkpoint);
+        assert!(write(&journal, &logs[1], "newer"));
+        let checkpoint = journal.start_checkpoint().expect("a full file");
+        while checkpoint.step().expect("syncs") {}
+        bug(&mut journal.state.lock());
+        let changes = vfs.changes();
+        let error = checkpoint.finish().expect_err(invariant).to_string();
+        assert!(error.contains(invariant), "{error}");
+        assert_eq!(vfs.changes(), changes);
+    }
+}

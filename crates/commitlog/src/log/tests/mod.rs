@@ -7,6 +7,7 @@ mod every_fault;
 mod faults;
 mod figures;
 mod hot;
+mod invariants;
 mod mirrored;
 mod negative_times;
 mod outdated;
