@@ -25,6 +25,7 @@ mod elections;
 mod examples;
 
 mod figures;
+mod first_writes;
 mod frozen;
 mod group_edges;
 mod groups;

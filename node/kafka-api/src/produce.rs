@@ -1,7 +1,7 @@
 //! Produce.
 
 use super::errors::of_topic;
-use super::sequences::{BatchId, Unacknowledged, retry_after};
+use super::sequences::{BatchId, Unacknowledged};
 use super::transactions::PRODUCE_ADDS_PARTITION_VERSION;
 use super::{DEFAULT_TIMEOUT, Handler, deadline, int32, offset_number, partition_index};
 use futures::future::{OptionFuture, join_all};
@@ -29,7 +29,6 @@ struct PendingBatch {
     topic: usize,
     partition: i32,
     id: Option<BatchId>,
-    waits_for: Option<i32>,
     log_start: Option<u64>,
     queued: Result<PendingAppend, ApiError>,
 }
@@ -96,13 +95,14 @@ impl Handler {
                     },
                     ..Default::default()
                 };
-                let waits_for = id.as_ref().and_then(|id| state.unacknowledged.lock().start(id));
+                let is_pipelined =
+                    id.as_ref().is_some_and(|id| state.unacknowledged.lock().start(id));
                 let queued = async {
                     acks.clone().map_err(|error| self.rejected(error))?;
                     let write = Produce {
                         request: write,
                         adds_partition: self.version >= PRODUCE_ADDS_PARTITION_VERSION,
-                        waits_for,
+                        is_pipelined,
                         discarded,
                     };
                     resolved.as_ref().map_err(|error| self.rejected(error.clone()))?;
@@ -113,14 +113,7 @@ impl Handler {
                     .as_ref()
                     .ok()
                     .and_then(|_| self.broker.log_start(topic_name, partition_index(index)));
-                pending.push(PendingBatch {
-                    topic,
-                    partition: index,
-                    id,
-                    waits_for,
-                    log_start,
-                    queued,
-                });
+                pending.push(PendingBatch { topic, partition: index, id, log_start, queued });
             }
             topics.push(ProducedTopic { name, topic_id, partitions: Vec::new() });
         }
@@ -130,9 +123,8 @@ impl Handler {
             (Arc::clone(&self.broker), Arc::clone(&state.unacknowledged));
         async move {
             let mut finished = pending.into_iter().map(|batch| async move {
-                let PendingBatch { topic, partition, id, waits_for, log_start, queued } = batch;
-                let outcome = async { queued?.response().await }.await;
-                (topic, partition, id, log_start, outcome.map_err(|it| retry_after(waits_for, it)))
+                let PendingBatch { topic, partition, id, log_start, queued } = batch;
+                (topic, partition, id, log_start, async { queued?.response().await }.await)
             });
             // The others usually complete before the last, and then never wake this task.
             let last = OptionFuture::from(finished.next_back()).await;

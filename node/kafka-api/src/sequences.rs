@@ -1,15 +1,8 @@
-//! Keeps the pipelined batches of an idempotent producer in order.
+//! Detects the batches that are pipelined behind an unacknowledged one of the same producer.
 //!
-//! Clients pipeline batches, and a partition accepts any sequence from an unknown producer. So it
-//! must not accept the batch after one that it has rejected, or may still reject. Each batch
-//! therefore names the first one on its connection that is not acknowledged. A partition that knows
-//! the producer sees the gap itself.
-//!
-//! That first batch may have been written through another leader, and the partition may have been
-//! recreated or have forgotten the producer since. So a batch that waits fails with a retriable
-//! error. Clients retry in order, so the batch that they resend first has no predecessor.
+//! The partition decides what follows from that. It cannot see the pipeline itself, because the
+//! earlier batch may have been rejected before it reached the log.
 
-use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason as R;
 use std::collections::HashMap;
 
@@ -24,33 +17,18 @@ pub(super) struct BatchId {
     pub(super) sequence: i32,
 }
 
-/// The batches that have arrived with ascending sequences.
-struct Pipeline {
-    epoch: i16,
-    first: i32,
-    last: i32,
-}
-
-/// The unacknowledged batches of each producer and partition.
+/// The epoch and sequence of the latest batch of each producer and partition, until it has a final result.
 #[derive(Default)]
-pub(super) struct Unacknowledged(HashMap<(i64, String, i32), Pipeline>);
+pub(super) struct Unacknowledged(HashMap<(i64, String, i32), (i16, i32)>);
 
 impl Unacknowledged {
-    /// Records a batch as in flight. Returns the sequence that it may have to wait for.
-    pub(super) fn start(&mut self, batch: &BatchId) -> Option<i32> {
-        let BatchId { epoch, sequence, .. } = *batch;
-        if let Some(pipeline) = self.0.get_mut(&batch.stream)
-            && pipeline.epoch == epoch
-            && pipeline.last < sequence
-        {
-            pipeline.last = sequence;
-            return Some(pipeline.first);
-        }
+    /// Records a batch as in flight. Returns whether it is pipelined. A retry starts a new pipeline.
+    pub(super) fn start(&mut self, batch: &BatchId) -> bool {
         if self.0.len() >= MAX_ENTRIES {
             self.0.clear();
         }
-        self.0.insert(batch.stream.clone(), Pipeline { epoch, first: sequence, last: sequence });
-        None
+        let previous = self.0.insert(batch.stream.clone(), (batch.epoch, batch.sequence));
+        previous.is_some_and(|(epoch, sequence)| epoch == batch.epoch && sequence < batch.sequence)
     }
 
     pub(super) fn finish(&mut self, batch: &BatchId, error: Option<R>) {
@@ -61,22 +39,9 @@ impl Unacknowledged {
                 R::OutOfOrderSequence | R::InvalidProducerEpoch | R::InvalidTransactionState
             )
         );
-        let is_last = |it: &Pipeline| (it.epoch, it.last) == (batch.epoch, batch.sequence);
-        if is_final && self.0.get(&batch.stream).is_some_and(is_last) {
+        if is_final && self.0.get(&batch.stream) == Some(&(batch.epoch, batch.sequence)) {
             self.0.remove(&batch.stream);
         }
-    }
-}
-
-/// Makes a gap retriable if an unacknowledged batch may have caused it. Otherwise librdkafka resends
-/// everything in a new epoch, which duplicates the batches that were written but not acknowledged.
-pub(super) fn retry_after(waits_for: Option<i32>, error: ApiError) -> ApiError {
-    match waits_for {
-        Some(first) if error.reason == R::OutOfOrderSequence => ApiError::new(
-            R::LeaderNotAvailable,
-            format!("the batch must wait for sequence {first}"),
-        ),
-        _ => error,
     }
 }
 
@@ -91,14 +56,14 @@ mod tests {
     #[test]
     fn batches_wait_for_one_in_flight_and_then_for_its_retry() {
         let mut open = Unacknowledged::default();
-        assert_eq!(open.start(&batch(0, 0)), None);
-        assert_eq!(open.start(&batch(0, 5)), Some(0));
+        assert!(!open.start(&batch(0, 0)));
+        assert!(open.start(&batch(0, 5)));
         open.finish(&batch(0, 0), Some(R::NotEnoughReplicas));
         open.finish(&batch(0, 5), Some(R::LeaderNotAvailable));
-        assert_eq!(open.start(&batch(0, 9)), Some(0));
+        assert!(open.start(&batch(0, 9)));
         open.finish(&batch(0, 9), Some(R::NotLeader));
-        assert_eq!(open.start(&batch(0, 0)), None);
-        assert_eq!(open.start(&batch(0, 5)), Some(0));
+        assert!(!open.start(&batch(0, 0)));
+        assert!(open.start(&batch(0, 5)));
         open.finish(&batch(0, 0), None);
         open.finish(&batch(0, 5), None);
         assert!(open.0.is_empty());
@@ -107,14 +72,14 @@ mod tests {
     #[test]
     fn a_retry_does_not_wait_for_a_batch_that_was_written_elsewhere() {
         let mut open = Unacknowledged::default();
-        assert_eq!(open.start(&batch(0, 0)), None);
+        assert!(!open.start(&batch(0, 0)));
         open.finish(&batch(0, 0), Some(R::NotLeader));
         for sequence in [90, 95] {
-            assert_eq!(open.start(&batch(0, sequence)), Some(0));
+            assert!(open.start(&batch(0, sequence)));
             open.finish(&batch(0, sequence), Some(R::LeaderNotAvailable));
         }
-        assert_eq!(open.start(&batch(0, 90)), None);
-        assert_eq!(open.start(&batch(0, 95)), Some(90));
+        assert!(!open.start(&batch(0, 90)));
+        assert!(open.start(&batch(0, 95)));
     }
 
     #[test]
@@ -123,8 +88,8 @@ mod tests {
             let mut open = Unacknowledged::default();
             open.start(&batch(0, 0));
             open.finish(&batch(0, 0), Some(reason));
-            assert_eq!(open.start(&batch(0, 5)), None, "{reason:?}");
-            assert_eq!(open.start(&batch(1, 9)), None, "another epoch");
+            assert!(!open.start(&batch(0, 5)), "{reason:?}");
+            assert!(!open.start(&batch(1, 9)), "another epoch");
         }
     }
 }

@@ -20,6 +20,7 @@ import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.clients.producer.RecordMetadata;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.errors.TimeoutException;
 import org.apache.kafka.common.quota.ClientQuotaAlteration;
@@ -75,6 +76,7 @@ public final class Driver {
 
     private static final class ProducerHandle implements Handle {
         private final KafkaProducer<String, String> producer;
+        private final List<Future<RecordMetadata>> enqueued = new ArrayList<>();
 
         ProducerHandle(Properties settings) {
             producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
@@ -87,7 +89,17 @@ public final class Driver {
                 case "connect" -> producer.partitionsFor(arguments.get(0));
                 case "init" -> producer.initTransactions();
                 case "begin" -> producer.beginTransaction();
-                case "send" -> send(arguments.get(0), arguments.subList(1, arguments.size()));
+                case "send" -> {
+                    for (var future : enqueue(arguments)) {
+                        future.get();
+                    }
+                }
+                case "enqueue" -> enqueued.addAll(enqueue(arguments));
+                case "enqueued_offsets" -> {
+                    for (var future : enqueued) {
+                        results.add("" + future.get().offset());
+                    }
+                }
                 case "send_offsets" -> {
                     var source = (ConsumerHandle) HANDLES.get(arguments.get(0));
                     var offsets = source.offsets(arguments.subList(1, arguments.size()));
@@ -102,16 +114,15 @@ public final class Driver {
             }
         }
 
-        private void send(String topic, List<String> records) throws Exception {
-            var sent = new ArrayList<Future<?>>();
-            for (var record : records) {
+        private List<Future<RecordMetadata>> enqueue(List<String> arguments) {
+            var topic = arguments.get(0);
+            var sent = new ArrayList<Future<RecordMetadata>>();
+            for (var record : arguments.subList(1, arguments.size())) {
                 var parts = record.split(":");
                 var partition = Integer.valueOf(parts[0]);
                 sent.add(producer.send(new ProducerRecord<>(topic, partition, "key", parts[1])));
             }
-            for (var future : sent) {
-                future.get();
-            }
+            return sent;
         }
 
         /** Adopts an open transaction without InitProducerId, as Flink's committer does. */

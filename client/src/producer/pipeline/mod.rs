@@ -8,10 +8,10 @@
 //! unanswered the next leg begins with the oldest batch. So attempts of two legs do not race,
 //! except for those of an abandoned stream.
 //!
-//! **One batch first.** A leader that does not know the producer accepts any sequence
-//! (KIP-360). If it refused the first of five batches (NOT_ENOUGH_REPLICAS) and wrote the
-//! second, the first could never follow. So a leg begins with one batch, and goes on with five
-//! when that is acknowledged.
+//! **One batch first.** A leader that does not know the producer takes a resent batch for the
+//! oldest. If it rejected the first of five (NOT_ENOUGH_REPLICAS) and wrote the second, the first
+//! could never follow. So a leg begins with one batch, and continues with five when that is
+//! acknowledged.
 //!
 //! **Five, counted from the oldest.** The leader remembers the last five batches. Answers come
 //! in any order, so while the oldest is unanswered at most four may follow it, answered or

@@ -23,7 +23,7 @@ pub struct ValidBatch {
     header: BatchHeader,
     records: Records,
     premise: Premise,
-    waits_for: Option<i32>,
+    is_pipelined: bool,
     origin: Origin,
     starts_log: bool,
     pub(crate) keys: Option<Box<KeyChecks>>,
@@ -142,7 +142,7 @@ impl ValidBatch {
             header,
             records,
             premise,
-            waits_for: None,
+            is_pipelined: false,
             origin: Origin::Producer,
             starts_log: false,
             keys: None,
@@ -260,11 +260,10 @@ impl ValidBatch {
         Self { premise, ..self }
     }
 
-    /// The batch with this sequence is unacknowledged, and may come again. A log that does not know the
-    /// producer, and so takes any sequence from it, must not take a later one before that.
+    /// Sets whether the batch follows an unacknowledged batch of its producer on the same connection.
     #[must_use]
-    pub fn waiting_for(self, sequence: Option<i32>) -> Self {
-        Self { waits_for: sequence, ..self }
+    pub fn pipelined(self, is_pipelined: bool) -> Self {
+        Self { is_pipelined, ..self }
     }
 
     /// Makes the append conditional.
@@ -277,8 +276,8 @@ impl ValidBatch {
         self.keys.as_ref()?.conditions.as_ref()
     }
 
-    pub(crate) fn waits_for(&self) -> Option<i32> {
-        self.waits_for
+    pub(crate) fn is_pipelined(&self) -> bool {
+        self.is_pipelined
     }
 
     pub(crate) fn premise(&self) -> Premise {

@@ -129,6 +129,7 @@ impl Log {
         let end_offset = headers.last().map_or(end, BatchHeader::next_offset);
         if is_done {
             keys.commit(&self.shared, end..end_offset);
+            self.note_early_batches(&placed);
         }
         Ok(is_done.then_some(Appended { first_offset: end, end_offset, placed, append_time }))
     }

@@ -115,12 +115,7 @@ impl<'a> Admission<'a> {
                 conflict.map_or(Placement::At(batch.header().base_offset), Placement::Refused)
             );
         };
-        if let Some(first) = batch.waits_for()
-            && let Some(refusal) = self.judge.too_early(&step, first)
-        {
-            return Ok(Placement::Refused(refusal));
-        }
-        let verdict = self.judge.judge(&step, batch.premise(), conflict);
+        let verdict = self.judge.judge(&step, batch.premise(), batch.is_pipelined(), conflict);
         if matches!(verdict, Verdict::Append(_)) {
             self.steps.push(step);
         }
@@ -154,6 +149,18 @@ impl Log {
             return 0;
         }
         self.state.write().producers.expire(now_ms)
+    }
+
+    /// Remembers the batches that were rejected as too early. Call it only for the final result of an
+    /// append, or the node's own second attempt would count as the client's retry.
+    pub(super) fn note_early_batches(&self, placed: &[Placement]) {
+        for place in placed {
+            if let Placement::Refused(ProducerRefusal::TooEarly { producer_id, epoch, sequence }) =
+                *place
+            {
+                self.state.write().producers.note_early(producer_id, epoch, sequence);
+            }
+        }
     }
 
     /// Updates the state by batches that were written to `segment`, while `advance` makes them

@@ -19,10 +19,9 @@ pub enum ProducerRefusal {
         /// The batch's sequence; -1 for none.
         got: i32,
     },
-    /// The log does not know the producer, and the client may still resend an earlier batch.
-    /// Retriable, because another leader may have accepted that batch.
-    #[error("sequence {got} from producer {producer_id} must wait for sequence {first}")]
-    TooEarly { producer_id: i64, first: i32, got: i32 },
+    /// An earlier batch of the producer may still be in flight. The client retries.
+    #[error("sequence {sequence} from producer {producer_id} may have overtaken an earlier batch")]
+    TooEarly { producer_id: i64, epoch: i16, sequence: i32 },
     /// A newer producer with the same id has replaced this one.
     #[error("epoch {got} of producer {producer_id} is behind its epoch {current}")]
     InvalidProducerEpoch {
@@ -94,11 +93,13 @@ impl<'a> Judge<'a> {
     }
 
     /// Checks `step`, which has the offset that it would get. A `conflict` rejects it unless it is a
-    /// duplicate, whose first attempt may be the cause.
+    /// duplicate, whose first attempt may be the cause. `is_pipelined`: see
+    /// [`ValidBatch::pipelined`](crate::format::ValidBatch::pipelined).
     pub(crate) fn judge(
         &mut self,
         step: &Step,
         premise: Premise,
+        is_pipelined: bool,
         conflict: Option<ProducerRefusal>,
     ) -> Verdict {
         let before = self.changed.get(&step.producer);
@@ -109,8 +110,17 @@ impl<'a> Judge<'a> {
             producer.window = Default::default();
         }
         let verdict = match before {
-            Some(producer) => judge(&producer, step, premise),
-            None => self.judge_unknown(step, premise),
+            Some(producer) => match judge(&producer, step, premise) {
+                // The earlier batch may fill the gap. After the final error, librdkafka would resend
+                // everything in a new epoch, and duplicate the batches that were written.
+                Verdict::Refused(ProducerRefusal::OutOfOrderSequence { got, .. })
+                    if is_pipelined =>
+                {
+                    too_early(step, got)
+                }
+                verdict => verdict,
+            },
+            None => self.judge_unknown(step, premise, is_pipelined),
         };
         if matches!(verdict, Verdict::Append(_)) {
             if let Some(conflict) = conflict {
@@ -130,18 +140,8 @@ impl<'a> Judge<'a> {
         producer.is_some_and(|producer| !producer.is_idle())
     }
 
-    /// Rejects `step` if it would overtake the batch with the sequence `first`. For a known
-    /// producer, [`judge`](Self::judge) checks the order.
-    pub(crate) fn too_early(&self, step: &Step, first: i32) -> Option<ProducerRefusal> {
-        let producer_id = step.producer;
-        let is_known =
-            self.changed.contains_key(&producer_id) || self.known.known.contains_key(&producer_id);
-        let (got, _) = step.sequences.filter(|(got, _)| !is_known && *got > first)?;
-        Some(ProducerRefusal::TooEarly { producer_id, first, got })
-    }
-
-    /// For an unknown producer any sequence is accepted (KIP-360).
-    fn judge_unknown(&self, step: &Step, premise: Premise) -> Verdict {
+    /// Lets an unknown producer start at sequence 0, or with a batch that it [resends](super::early).
+    fn judge_unknown(&self, step: &Step, premise: Premise, is_pipelined: bool) -> Verdict {
         let producer_id = step.producer;
         if premise == Premise::Open {
             return refused(ProducerRefusal::NoTransaction { producer_id });
@@ -153,6 +153,13 @@ impl<'a> Judge<'a> {
                 got: -1,
             });
         }
+        if let Some((sequence @ 1.., _)) = step.sequences {
+            let early = self.known.early.0.as_ref();
+            let is_resent = early.is_some_and(|it| it.contains(producer_id, step.epoch, sequence));
+            if is_pipelined || !is_resent {
+                return too_early(step, sequence);
+            }
+        }
         let opening = self.changed.values().filter(|producer| !producer.is_idle()).count();
         if step.transactional && self.known.transactions.open() + opening >= MAX_PRODUCERS {
             return refused(ProducerRefusal::TooManyTransactions { producer_id });
@@ -163,6 +170,10 @@ impl<'a> Judge<'a> {
 
 fn refused(refusal: ProducerRefusal) -> Verdict {
     Verdict::Refused(refusal)
+}
+
+fn too_early(step: &Step, sequence: i32) -> Verdict {
+    refused(ProducerRefusal::TooEarly { producer_id: step.producer, epoch: step.epoch, sequence })
 }
 
 fn judge(known: &Producer, step: &Step, premise: Premise) -> Verdict {

@@ -8,6 +8,7 @@
 
 mod aborted;
 mod active;
+mod early;
 mod judge;
 mod producer;
 mod snapshot;
@@ -24,14 +25,15 @@ pub use judge::ProducerRefusal;
 pub(crate) use judge::{Judge, Verdict};
 
 use crate::format::BatchHeader;
+use early::EarlyBatches;
 use ottla_proto::Offset;
-use producer::Producer;
+use producer::{Producer, Unsaved};
 use std::collections::BTreeMap;
 use transactions::Transactions;
 
 /// Most producers that one log remembers: about 4 MiB of memory and 3 MiB of snapshot. Beyond
 /// that, producers without an open transaction are forgotten, those with the oldest last batch
-/// first. When one returns it is new to the log, so any sequence is accepted (KIP-360).
+/// first. One that returns is unknown to the log.
 pub const MAX_PRODUCERS: usize = 16 * 1024;
 
 /// Number of producers that are forgotten at once, so that the search for the oldest is worth
@@ -108,6 +110,7 @@ pub struct ProducerEntry {
 pub(crate) struct Producers {
     known: BTreeMap<i64, Producer>,
     transactions: Transactions,
+    early: Unsaved<EarlyBatches>,
 }
 
 impl Producers {
@@ -147,6 +150,9 @@ impl Producers {
     /// (KAFKA-6003). Returns the transaction that it aborted.
     pub(crate) fn apply(&mut self, step: &Step) -> Option<AbortedTxn> {
         let new = !self.known.contains_key(&step.producer);
+        if new && let Some(early) = &mut self.early.0 {
+            early.remove(step.producer);
+        }
         if new && self.known.len() >= MAX_PRODUCERS {
             self.evict();
         }
@@ -168,6 +174,14 @@ impl Producers {
             _ => {}
         }
         None
+    }
+
+    /// Remembers a batch that was rejected as [too early](ProducerRefusal::TooEarly), to recognize
+    /// its retry.
+    pub(crate) fn note_early(&mut self, producer: i64, epoch: i16, sequence: i32) {
+        if !self.known.contains_key(&producer) {
+            self.early.0.get_or_insert_default().insert(producer, epoch, sequence);
+        }
     }
 
     /// Where the last batch of records of each producer ends, if known.

@@ -89,7 +89,7 @@ impl Producers {
         let possible = known.len() <= MAX_PRODUCERS || transactions.open() >= MAX_PRODUCERS;
         let transactional = transactions.open() > 0 || !transactions.ended().is_empty();
         let whole = bytes.is_empty() && possible && (seen || !transactional);
-        whole.then_some(Self { known, transactions }).ok_or(Malformed)
+        whole.then_some(Self { known, transactions, ..Self::default() }).ok_or(Malformed)
     }
 }
 

@@ -62,11 +62,15 @@ fn known(steps: &[Step]) -> Producers {
 }
 
 fn judged(producers: &Producers, step: Step) -> Verdict {
-    Judge::new(producers).judge(&step, Premise::Nothing, None)
+    Judge::new(producers).judge(&step, Premise::Nothing, false, None)
 }
 
 fn out_of_order(expected: i32, got: i32) -> Verdict {
     Verdict::Refused(ProducerRefusal::OutOfOrderSequence { producer_id: 7, expected, got })
+}
+
+fn too_early(epoch: i16, sequence: i32) -> Verdict {
+    Verdict::Refused(ProducerRefusal::TooEarly { producer_id: 7, epoch, sequence })
 }
 
 /// A duplicate of one of the last five batches of the same epoch gets its offset.
@@ -120,10 +124,33 @@ fn sequences_wrap() {
 }
 
 #[test]
-fn of_a_stranger_any_sequence_is_accepted() {
-    assert_eq!(judged(&Producers::default(), data(4, 17, 3, 2)), Verdict::Append(2));
-    let nothing = judged(&Producers::default(), data(4, -1, 3, 2));
-    assert_eq!(nothing, out_of_order(0, -1));
+fn an_unknown_producer_starts_at_zero_or_with_a_resent_batch() {
+    let mut producers = Producers::default();
+    assert_eq!(judged(&producers, data(4, 0, 3, 2)), Verdict::Append(2));
+    assert_eq!(judged(&producers, data(4, -1, 3, 2)), out_of_order(0, -1));
+    assert_eq!(judged(&producers, data(4, 17, 3, 2)), too_early(4, 17));
+    producers.note_early(7, 4, 17);
+    assert_eq!(judged(&producers, data(4, 17, 3, 2)), Verdict::Append(2));
+    assert_eq!(judged(&producers, data(4, 20, 3, 2)), too_early(4, 20));
+    assert_eq!(judged(&producers, data(5, 17, 3, 2)), too_early(5, 17));
+    let other = judged(&producers, Step { producer: 8, ..data(4, 17, 3, 2) });
+    assert!(matches!(other, Verdict::Refused(ProducerRefusal::TooEarly { .. })), "{other:?}");
+
+    producers.apply(&data(4, 17, 3, 2));
+    assert!(producers.early.0.is_some_and(|early| !early.contains(7, 4, 17)));
+}
+
+#[test]
+fn a_pipelined_batch_is_retried_unless_it_is_the_next() {
+    let pipelined = |producers: &Producers, step| {
+        Judge::new(producers).judge(&step, Premise::Nothing, true, None)
+    };
+    let mut producers = Producers::default();
+    producers.note_early(7, 0, 1);
+    assert_eq!(pipelined(&producers, data(0, 1, 1, 0)), too_early(0, 1), "even if it is resent");
+    producers.apply(&data(0, 0, 1, 0));
+    assert_eq!(pipelined(&producers, data(0, 1, 1, 1)), Verdict::Append(1));
+    assert_eq!(pipelined(&producers, data(0, 2, 1, 1)), too_early(0, 2));
 }
 
 /// What a leader appended is noted, even if it breaks the rules.
@@ -140,14 +167,19 @@ fn followers_accept_all() {
 fn one_append_holds_several() {
     let producers = known(&[data(0, 0, 1, 0)]);
     let mut judge = Judge::new(&producers);
-    assert_eq!(judge.judge(&data(0, 1, 1, 1), Premise::Nothing, None), Verdict::Append(1));
-    assert_eq!(judge.too_early(&data(0, 2, 1, 2), 0), None, "the producer is known");
-    assert_eq!(judge.judge(&data(0, 1, 1, 2), Premise::Nothing, None), Verdict::Duplicate(1));
-    assert_eq!(judge.judge(&data(0, 3, 1, 2), Premise::Nothing, None), out_of_order(2, 3));
-    assert_eq!(judge.judge(&data(0, 2, 1, 2), Premise::Nothing, None), Verdict::Append(2));
-    assert_eq!(judge.judge(&data(1, 0, 1, 3), Premise::Nothing, None), Verdict::Append(3));
+    assert_eq!(judge.judge(&data(0, 1, 1, 1), Premise::Nothing, false, None), Verdict::Append(1));
+    assert_eq!(
+        judge.judge(&data(0, 1, 1, 2), Premise::Nothing, false, None),
+        Verdict::Duplicate(1)
+    );
+    assert_eq!(judge.judge(&data(0, 3, 1, 2), Premise::Nothing, false, None), out_of_order(2, 3));
+    assert_eq!(judge.judge(&data(0, 2, 1, 2), Premise::Nothing, false, None), Verdict::Append(2));
+    assert_eq!(judge.judge(&data(1, 0, 1, 3), Premise::Nothing, false, None), Verdict::Append(3));
     let refusal = ProducerRefusal::InvalidProducerEpoch { producer_id: 7, current: 1, got: 0 };
-    assert_eq!(judge.judge(&data(0, 3, 1, 4), Premise::Nothing, None), Verdict::Refused(refusal));
+    assert_eq!(
+        judge.judge(&data(0, 3, 1, 4), Premise::Nothing, false, None),
+        Verdict::Refused(refusal)
+    );
     // The state does not change before the batch is written.
     assert_eq!(judged(&producers, data(0, 1, 1, 1)), Verdict::Append(1));
 }
@@ -192,7 +224,7 @@ fn a_batch_outside_of_an_open_transaction_is_refused() {
 fn a_late_batch_begins_no_transaction() {
     let refusal = Verdict::Refused(ProducerRefusal::NoTransaction { producer_id: 7 });
     let judged = |producers: &Producers, epoch, sequence, premise| {
-        Judge::new(producers).judge(&transactional(7, epoch, sequence, 20), premise, None)
+        Judge::new(producers).judge(&transactional(7, epoch, sequence, 20), premise, false, None)
     };
     let none = Producers::default();
     assert_eq!(judged(&none, 0, 0, Premise::Open), refusal);
@@ -222,7 +254,8 @@ fn a_batch_is_no_duplicate_of_one_that_was_aborted() {
 #[test]
 fn a_late_marker_ends_no_later_transaction() {
     let marker = marker(7, 1, true, 0, 20);
-    let judged = |steps: &[Step], premise| Judge::new(&known(steps)).judge(&marker, premise, None);
+    let judged =
+        |steps: &[Step], premise| Judge::new(&known(steps)).judge(&marker, premise, false, None);
     let first = [transactional(7, 0, 0, 10), marker];
     assert_eq!(judged(&first[..1], Premise::Ends(0)), Verdict::Append(20));
     assert_eq!(judged(&first, Premise::Ends(0)), Verdict::Append(20), "it ends nothing");
@@ -291,7 +324,7 @@ fn silence_is_forgotten() {
     assert_eq!(producers.expire(1000 + 3 * day), 1, "the one with the marker");
     assert!(producers.any_to_look_at(2000 + 3 * day));
     assert_eq!(producers.expire(2000 + 3 * day), 1);
-    assert_eq!(judged(&producers, data(0, 9, 1, 5)), Verdict::Append(5), "a stranger again");
+    assert_eq!(judged(&producers, data(0, 9, 1, 5)), too_early(0, 9), "unknown again");
     assert!(!producers.any_to_look_at(i64::MAX));
     assert_eq!(producers.first_unstable(9), Some(1));
 }
@@ -327,14 +360,15 @@ fn open_transactions_are_bounded() {
     let mut judge = Judge::new(&producers);
     let stranger = MAX_PRODUCERS as i64;
     assert_eq!(
-        judge.judge(&transactional(stranger, 0, 0, at), Premise::Nothing, None),
+        judge.judge(&transactional(stranger, 0, 0, at), Premise::Nothing, false, None),
         Verdict::Append(at)
     );
     let refusal = ProducerRefusal::TooManyTransactions { producer_id: stranger + 1 };
-    let verdict = judge.judge(&transactional(stranger + 1, 0, 0, at + 1), Premise::Nothing, None);
+    let verdict =
+        judge.judge(&transactional(stranger + 1, 0, 0, at + 1), Premise::Nothing, false, None);
     assert_eq!(verdict, Verdict::Refused(refusal));
     assert_eq!(
-        judge.judge(&transactional(3, 0, 1, at + 1), Premise::Nothing, None),
+        judge.judge(&transactional(3, 0, 1, at + 1), Premise::Nothing, false, None),
         Verdict::Append(at + 1)
     );
 }

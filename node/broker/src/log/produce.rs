@@ -23,15 +23,15 @@ pub struct Produce {
     pub request: v1::ProduceRequest,
     /// Whether the write adds its partition to the transaction (KIP-890).
     pub adds_partition: bool,
-    /// See [`ValidBatch::waiting_for`].
-    pub waits_for: Option<i32>,
+    /// See [`ValidBatch::pipelined`].
+    pub is_pipelined: bool,
     /// Set if the port did not buffer the payload. The write then fails.
     pub discarded: Option<Discarded>,
 }
 
 impl From<v1::ProduceRequest> for Produce {
     fn from(request: v1::ProduceRequest) -> Self {
-        Self { request, adds_partition: true, waits_for: None, discarded: None }
+        Self { request, adds_partition: true, is_pipelined: false, discarded: None }
     }
 }
 
@@ -124,7 +124,7 @@ impl Produce {
             if broker.replicas.images().borrow().check_writable(&topic).is_err() {
                 Box::pin(await_promotion(broker, &topic, deadline)).await?;
             }
-            let mut batch = batch.waiting_for(self.waits_for);
+            let mut batch = batch.pipelined(self.is_pipelined);
             if let Some(conditions) = conditions {
                 batch.set_conditions(conditions);
             }

@@ -35,7 +35,9 @@ impl Naive {
 
     fn verdict(&self, step: &Step) -> Result<Option<Offset>, ()> {
         let history = self.of(step.producer);
-        let Some(newest) = history.last() else { return Ok(None) };
+        let Some(newest) = history.last() else {
+            return if matches!(step.sequences, Some((1.., _))) { Err(()) } else { Ok(None) };
+        };
         let epoch = newest.epoch;
         let same: Vec<&Step> = history.iter().rev().take_while(|s| s.epoch == epoch).collect();
         let sent: Vec<&&Step> = same.iter().filter(|s| s.sequences.is_some()).collect();
@@ -119,7 +121,7 @@ proptest! {
         let (mut producers, mut naive, mut end) = (Producers::default(), Naive::default(), 0);
         for attempt in &attempts {
             let step = step(attempt, &naive, end);
-            let verdict = Judge::new(&producers).judge(&step, Premise::Nothing, None);
+            let verdict = Judge::new(&producers).judge(&step, Premise::Nothing, false, None);
             match naive.verdict(&step) {
                 Ok(Some(offset)) => prop_assert_eq!(verdict, Verdict::Duplicate(offset)),
                 Ok(None) => prop_assert_eq!(verdict, Verdict::Append(end)),

@@ -92,7 +92,8 @@ impl Run {
                 && let Some(step) = &last.step
                 && last.header.last_offset() >= self.model.start.max(self.model.halved)
             {
-                let verdict = Judge::new(&state.producers).judge(step, Premise::Nothing, None);
+                let verdict =
+                    Judge::new(&state.producers).judge(step, Premise::Nothing, false, None);
                 let has_ended =
                     last.header.is_transactional() && matches!(verdict, Verdict::Refused(_));
                 assert!(has_ended || verdict == Verdict::Duplicate(last.header.base_offset));

@@ -90,11 +90,11 @@ fn a_snapshot_at_the_end_counts_only_after_a_clean_stop() {
         let places = twelve(&vfs);
         vfs.create(&path).expect("creates").write_all_at(0, &[&bytes]).expect("writes");
         let (log, _) = open(&vfs, small(), mode);
-        let of_other = send(&log, Sender { id: OTHER, ..IDEMPOTENT }.batch(22, 2));
+        let of_other = Sender { id: OTHER, ..IDEMPOTENT }.batch(22, 2);
         if mode == OpenMode::Clean {
-            assert_eq!(of_other, Placement::Duplicate(22));
+            assert_eq!(send(&log, of_other), Placement::Duplicate(22));
         } else {
-            assert_eq!(of_other, Placement::At(24));
+            assert_eq!(put_unknown(&log, of_other), 24);
             assert_eq!(names(&vfs, "snapshot").last(), names(&vfs, "log").last());
             log.truncate_to(24).expect("truncates");
             assert_known(&log, &places);

@@ -12,7 +12,7 @@ fn batches_of_one_append_are_judged_one_after_the_other() {
         IDEMPOTENT.batch(0, 2), // sent before
         IDEMPOTENT.batch(2, 1),
         IDEMPOTENT.batch(2, 1), // the one before it, again
-        other.batch(40, 1),     // of whom nothing is known: any sequence
+        other.batch(0, 1),
         IDEMPOTENT.batch(9, 1), // a gap
         batch(&["plain"]),
         IDEMPOTENT.batch(3, 1),
@@ -32,7 +32,7 @@ fn batches_of_one_append_are_judged_one_after_the_other() {
     let offsets: Vec<Option<Offset>> = placed.iter().map(|placed| placed.offset()).collect();
     assert_eq!(offsets, [Some(0), Some(2), Some(2), Some(3), None, Some(4), Some(5)]);
     let read: Vec<String> = values(&log).into_iter().map(|(_, value)| value).collect();
-    assert_eq!(read, ["7/0+0", "7/0+1", "7/2+0", "9/40+0", "plain", "7/3+0"]);
+    assert_eq!(read, ["7/0+0", "7/0+1", "7/2+0", "9/0+0", "plain", "7/3+0"]);
 
     // All are refused: nothing is written, and that is no error.
     let appended = append(&log, vec![IDEMPOTENT.batch(3, 1), IDEMPOTENT.batch(11, 1)]);
@@ -55,11 +55,42 @@ fn what_was_not_written_is_no_duplicate() {
     assert_known(&log, &[0, 2]);
 }
 
+/// A producer that starts at 100 has written to an earlier topic of this name, or was forgotten.
+#[test]
+fn the_first_batches_are_written_in_order_however_they_arrive() {
+    for first in [0, 100] {
+        for arrivals in [[0, 1, 2], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1], [2, 1, 0]] {
+            let (log, _) = open(&SimVfs::new(), small(), OpenMode::Recover);
+            let batch = |number: i32| IDEMPOTENT.batch(first + number, 1);
+            let mut offsets = [None; 3];
+            for number in arrivals {
+                offsets[number as usize] = send(&log, batch(number)).offset();
+            }
+            for (number, offset) in (0..).zip(&mut offsets) {
+                *offset = offset.or_else(|| send(&log, batch(number)).offset());
+            }
+            assert_eq!(offsets, [0, 1, 2].map(Some), "from {first}: {arrivals:?}");
+        }
+    }
+}
+
+/// The node repeats an append that the write cache has declined.
+#[test]
+fn a_repeated_append_is_not_a_retry_of_the_client() {
+    let (log, _) = open(&SimVfs::new(), small(), OpenMode::Recover);
+    append(&log, vec![batch(&["first"])]);
+    let mut batches = vec![IDEMPOTENT.batch(1, 1), batch(&["second"])];
+    let cached =
+        log.try_append_as_leader(&mut batches, LeaderEpoch(1), NOW, crate::AppendMode::Cached);
+    assert!(cached.expect("declines").is_none());
+    assert_too_early(append(&log, batches).placed[0]);
+}
+
 #[test]
 fn an_epoch_fences_those_before_it_and_begins_at_zero() {
     let (log, _) = open(&SimVfs::new(), small(), OpenMode::Recover);
     let epoch = |epoch| Sender { epoch, ..IDEMPOTENT };
-    put(&log, epoch(4).batch(30, 2));
+    put_unknown(&log, epoch(4).batch(30, 2));
     assert_eq!(send(&log, epoch(5).batch(32, 1)), out_of_order(0, 32));
     let place = put(&log, epoch(5).batch(0, 1));
     let stale = InvalidProducerEpoch { producer_id: PRODUCER, current: 5, got: 4 };
@@ -74,7 +105,7 @@ fn an_epoch_fences_those_before_it_and_begins_at_zero() {
 fn sequences_go_on_at_zero_after_the_largest() {
     let vfs = SimVfs::new();
     let (log, _) = open(&vfs, small(), OpenMode::Recover);
-    put(&log, IDEMPOTENT.batch(i32::MAX - 1, 3)); // the third has 0
+    put_unknown(&log, IDEMPOTENT.batch(i32::MAX - 1, 3)); // the third has 0
     assert_eq!(send(&log, IDEMPOTENT.batch(0, 1)), out_of_order(1, 0));
     let (log, _) = reopen_clean(&vfs, log);
     assert_eq!(send(&log, IDEMPOTENT.batch(i32::MAX - 1, 3)), Placement::Duplicate(0));
@@ -113,7 +144,7 @@ fn who_is_silent_for_a_day_is_forgotten() {
     assert_eq!(send(&log, IDEMPOTENT.batch(5, 1)), out_of_order(1, 5));
     // A producer with an open transaction is kept.
     assert_eq!(log.expire_producers(NOW + crate::PRODUCER_EXPIRATION_MS), 1);
-    put(&log, IDEMPOTENT.batch(5, 1));
+    put_unknown(&log, IDEMPOTENT.batch(5, 1));
     let gap = send(&log, Sender { id: OTHER, ..TRANSACTIONAL }.batch(5, 1));
     let refused = ProducerRefusal::OutOfOrderSequence { producer_id: OTHER, expected: 1, got: 5 };
     assert_eq!(gap, Placement::Refused(refused));

@@ -64,6 +64,17 @@ fn put(log: &Log, batch: ValidBatch) -> Offset {
     }
 }
 
+/// Appends a batch of an unknown producer, which must be accepted only when it is resent.
+fn put_unknown(log: &Log, batch: ValidBatch) -> Offset {
+    assert_too_early(send(log, batch.clone()));
+    put(log, batch)
+}
+
+#[track_caller]
+fn assert_too_early(place: Placement) {
+    assert!(matches!(place, Placement::Refused(ProducerRefusal::TooEarly { .. })), "{place:?}");
+}
+
 /// Records in each of [`six`]'s batches.
 const PER_BATCH: usize = 2;
 

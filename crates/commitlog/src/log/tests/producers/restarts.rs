@@ -93,7 +93,7 @@ fn after_a_truncation_and_other_batches() {
     let (log, _) = reopen_clean(&vfs, log);
     assert_known(&log, &places[..4]);
     log.truncate_to(0).expect("truncates all");
-    assert_eq!(put(&log, IDEMPOTENT.batch(77, 2)), 0);
+    assert_eq!(put_unknown(&log, IDEMPOTENT.batch(77, 2)), 0);
 }
 
 /// A log after a reset knows no producer, at once and after a restart, even if a snapshot was
@@ -116,7 +116,7 @@ fn after_a_reset() {
             1 => reopen_after_crash(&vfs, log, start).0,
             _ => reopen_clean(&vfs, log).0,
         };
-        assert_eq!(put(&log, IDEMPOTENT.batch(50, 2)), start, "{start} {how}");
+        assert_eq!(put_unknown(&log, IDEMPOTENT.batch(50, 2)), start, "{start} {how}");
         assert_eq!(send(&log, IDEMPOTENT.batch(10, 2)), out_of_order(52, 10));
         let (log, _) = reopen_clean(&vfs, log);
         assert_eq!(send(&log, IDEMPOTENT.batch(50, 2)), Placement::Duplicate(start));
@@ -140,11 +140,11 @@ fn after_a_crash_during_a_reset() {
             let done = log.reset_to(start).is_ok();
             let (log, _) = reopen_after_crash(&vfs, log, changes);
             let bounds = log.bounds();
-            let sent = send(&log, IDEMPOTENT.batch(10, 2));
+            let last = IDEMPOTENT.batch(10, 2);
             if bounds.end == 12 {
-                assert_eq!(sent, Placement::Duplicate(10), "{start} {changes}");
+                assert_eq!(send(&log, last), Placement::Duplicate(10), "{start} {changes}");
             } else {
-                assert_eq!(sent, Placement::At(bounds.end), "{start} {changes}");
+                assert_eq!(put_unknown(&log, last), bounds.end, "{start} {changes}");
             }
             if done {
                 assert_eq!((bounds.start, bounds.end), (start, start));

@@ -114,7 +114,7 @@ fn a_reset_forgets_what_was_aborted() {
     log.reset_to(0).expect("resets");
     assert_eq!((log.last_stable_offset(0), aborted(&log, 0, 0)), (0, vec![]));
     fill(&log, 2, 1);
-    put(&log, SECOND.batch(7, 1));
+    put_unknown(&log, SECOND.batch(7, 1));
     put(&log, SECOND.marker(Abort, 0));
     assert_eq!((log.last_stable_offset(4), aborted(&log, 0, 4)), (4, vec![(OTHER, 2, 3)]));
     let (log, _) = reopen_clean(&vfs, log);
