@@ -5,6 +5,7 @@ use crate::admin::missing;
 use crate::backoff::Backoff;
 use crate::channel::Connection;
 use crate::client::{Asked, with_timeout};
+use crate::fencing::fenced_call;
 use crate::{Admin, Client, ClientError, HostPort};
 use futures::future::join_all;
 use ottla_proto::{ApiError, uncovered_partition, v1};
@@ -240,8 +241,7 @@ impl Admin {
     ) -> Result<(), ClientError> {
         let group = group.to_owned();
         let request = v1::CommitOffsetsRequest { group, offsets, ..Default::default() };
-        let call = async |to: Connection, request| to.groups().commit_offsets(request).await;
-        // Idempotent, so it needs no request id.
+        let call = fenced_call!(groups.commit_offsets(v1::CommitOffsetsRequest));
         self.ask("committing offsets", Asked::ToChange, request, call).await.map(drop)
     }
 
@@ -251,8 +251,8 @@ impl Admin {
     ///
     /// Fails with an error such as `UNKNOWN_GROUP` or `GROUP_NOT_EMPTY`.
     pub async fn delete_group(&self, group: &str) -> Result<(), ClientError> {
-        let request = v1::DeleteGroupRequest { group: group.to_owned() };
-        let call = async |to: Connection, request| to.groups().delete_group(request).await;
+        let request = v1::DeleteGroupRequest { group: group.to_owned(), fencing_token: None };
+        let call = fenced_call!(groups.delete_group(v1::DeleteGroupRequest));
         self.ask("deleting the group", Asked::ToChange, request, call).await.map(drop)
     }
 }

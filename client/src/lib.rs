@@ -82,6 +82,7 @@ mod credentials;
 mod deleted_topics;
 mod endpoint;
 mod error;
+mod fencing;
 mod groups;
 mod keys;
 mod leader;

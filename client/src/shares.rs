@@ -5,47 +5,18 @@ use crate::backoff::Backoff;
 use crate::channel::Connection;
 use crate::client::{Asked, with_timeout};
 use crate::error::timed_out;
+use crate::fencing::fenced_call;
 use crate::groups::{Answer, Reached};
 use crate::{Admin, ClientError, HostPort};
 use ottla_proto::redrive::progress_group;
-use ottla_proto::{ApiError, v1};
-use tonic::{Request, Response, Status};
+use ottla_proto::v1;
+use tonic::Response;
 
 fn by_name(groups: impl Iterator<Item = v1::ListedShareGroup>) -> Vec<v1::ListedShareGroup> {
     let mut groups: Vec<_> = groups.collect();
     groups.sort_by(|one, other| one.group.cmp(&other.group));
     groups.dedup_by(|one, other| one.group == other.group);
     groups
-}
-
-/// Makes one attempt at a change, with the coordinator's current fencing token. If the attempt is
-/// abandoned in a frozen node, a successful retry makes its token stale.
-async fn fenced<Q: Clone, A, F: Future<Output = Result<A, Status>>>(
-    request: Request<Q>,
-    call: impl Fn(Request<Q>, u64) -> F,
-) -> Result<A, Status> {
-    let (headers, extensions, message) = request.into_parts();
-    let mut token = 0;
-    loop {
-        let request = Request::from_parts(headers.clone(), extensions.clone(), message.clone());
-        match call(request, token).await {
-            Err(status) => token = ApiError::from_status(&status).fencing_token().ok_or(status)?,
-            response => return response,
-        }
-    }
-}
-
-/// Returns the function that makes one [`fenced`] attempt at a call.
-macro_rules! fenced_call {
-    ($method:ident($request:ty)) => {
-        |connection: Connection, request: Request<$request>| {
-            fenced(request, move |mut request, token| {
-                request.get_mut().fencing_token = Some(token);
-                let mut service = connection.shares();
-                async move { service.$method(request).await }
-            })
-        }
-    };
 }
 
 impl Admin {
@@ -155,7 +126,7 @@ impl Admin {
     }
 
     async fn alter_shares(&self, request: v1::AlterShareGroupRequest) -> Result<(), ClientError> {
-        let call = fenced_call!(alter_share_group(v1::AlterShareGroupRequest));
+        let call = fenced_call!(shares.alter_share_group(v1::AlterShareGroupRequest));
         self.ask("changing the share group", Asked::ToChange, request, call).await.map(drop)
     }
 
@@ -171,7 +142,7 @@ impl Admin {
         &self,
         change: v1::BindShareGroupRequest,
     ) -> Result<Vec<v1::RecordFilter>, ClientError> {
-        let call = fenced_call!(bind_share_group(v1::BindShareGroupRequest));
+        let call = fenced_call!(shares.bind_share_group(v1::BindShareGroupRequest));
         Ok(self.ask("changing bindings", Asked::ToChange, change, call).await?.filters)
     }
 
@@ -183,7 +154,7 @@ impl Admin {
     /// Fails with `INVALID_CONFIG` if the node's `push_allow` does not permit the URL.
     pub async fn alter_push(&self, group: &str, push: Option<v1::Push>) -> Result<(), ClientError> {
         let request = v1::AlterPushRequest { group: group.to_owned(), push, fencing_token: None };
-        let call = fenced_call!(alter_push(v1::AlterPushRequest));
+        let call = fenced_call!(shares.alter_push(v1::AlterPushRequest));
         self.ask("changing the push", Asked::ToChange, request, call).await.map(drop)
     }
 
@@ -224,7 +195,7 @@ impl Admin {
         &self,
         request: v1::RestoreShareGroupRequest,
     ) -> Result<(), ClientError> {
-        let call = fenced_call!(restore_share_group(v1::RestoreShareGroupRequest));
+        let call = fenced_call!(shares.restore_share_group(v1::RestoreShareGroupRequest));
         self.ask("restoring the share group", Asked::ToChange, request, call).await.map(drop)
     }
 
@@ -250,7 +221,7 @@ impl Admin {
             fencing_token: None,
             request_id: ottla_proto::RequestId::random().0.as_u64_pair().1,
         };
-        let call = fenced_call!(cancel_jobs(v1::CancelJobsRequest));
+        let call = fenced_call!(shares.cancel_jobs(v1::CancelJobsRequest));
         let answer = self.ask("cancelling jobs", Asked::ToChange, request, call).await?;
         Ok(answer.cancelled)
     }
@@ -294,7 +265,7 @@ impl Admin {
     /// Fails with an error such as `UNKNOWN_GROUP` or `GROUP_NOT_EMPTY`.
     pub async fn delete_share_group(&self, group: &str) -> Result<(), ClientError> {
         let request = v1::DeleteShareGroupRequest { group: group.to_owned(), fencing_token: None };
-        let call = fenced_call!(delete_share_group(v1::DeleteShareGroupRequest));
+        let call = fenced_call!(shares.delete_share_group(v1::DeleteShareGroupRequest));
         self.ask("deleting the share group", Asked::ToChange, request, call).await.map(drop)
     }
 }

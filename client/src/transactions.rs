@@ -2,6 +2,7 @@
 
 use crate::channel::Connection;
 use crate::client::Asked;
+use crate::fencing::fenced_call;
 use crate::groups::whole;
 use crate::{Admin, ClientError};
 use ottla_proto::v1;
@@ -66,9 +67,8 @@ impl Admin {
     /// Fails with an error such as `UNKNOWN_TRANSACTIONAL_ID`.
     pub async fn abort_transaction(&self, transactional_id: &str) -> Result<(), ClientError> {
         let transactional_id = transactional_id.to_owned();
-        let request = v1::AbortTransactionRequest { transactional_id };
-        let call =
-            async |to: Connection, request| to.transactions().abort_transaction(request).await;
+        let request = v1::AbortTransactionRequest { transactional_id, fencing_token: None };
+        let call = fenced_call!(transactions.abort_transaction(v1::AbortTransactionRequest));
         self.ask("aborting the transaction", Asked::ToChange, request, call).await.map(drop)
     }
 }

@@ -3,8 +3,8 @@
 use crate::kafka_calls::{TOPIC, call, connect};
 use bytes::Bytes;
 use ottla_chaos::process::{Cluster, KAFKA_LISTEN};
-use ottla_kafka::ErrorCode;
 use ottla_kafka::messages::*;
+use ottla_kafka::{ErrorCode, encode_request};
 
 const GROUP: &str = "billing";
 
@@ -90,14 +90,13 @@ async fn a_late_join_on_an_open_connection_fences_nobody() -> anyhow::Result<()>
     let nodes = (&cluster, &[1][..]);
     // The first `stale` is older than the coordinator, and the second only than the member.
     for _ in 0..2 {
-        let mut stale = connect(&cluster, 1).await?;
+        let stale = connect(&cluster, 1).await?;
         let member = join(nodes, 8).await?;
         assert_eq!(sync(nodes, &member, 5).await?.0, ErrorCode::None);
-        let late = stale.ask(9, &join_request(8)).await?;
-        assert_eq!(late.error_code, ErrorCode::CoordinatorNotAvailable);
+        assert!(stale.gets_hung_up_on(&encode_request(1, 9, &join_request(8))).await?);
         assert_eq!(commit(nodes, &member).await?, ErrorCode::None);
-        // Only a successor retries.
-        assert_eq!(stale.ask(9, &join_request(8)).await?.error_code, ErrorCode::None);
+        // Only a successor reconnects.
+        assert_eq!(join(nodes, 8).await?.error_code, ErrorCode::None);
         assert_eq!(commit(nodes, &member).await?, ErrorCode::UnknownMemberId);
     }
     Ok(())

@@ -13,18 +13,18 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-const ID: &str = "ann";
+pub(crate) const ID: &str = "ann";
 
-struct Producer {
-    cluster: Cluster,
+pub(crate) struct Producer {
+    pub(crate) cluster: Cluster,
     /// The nodes that are not frozen.
     nodes: Vec<u64>,
-    id: i64,
-    epoch: i16,
+    pub(crate) id: i64,
+    pub(crate) epoch: i16,
     sequence: i32,
 }
 
-fn init_request(transaction_timeout_ms: i32) -> InitProducerIdRequest {
+pub(crate) fn init_request(transaction_timeout_ms: i32) -> InitProducerIdRequest {
     let transactional_id = Some(ID.to_owned());
     InitProducerIdRequest { transactional_id, transaction_timeout_ms, ..Default::default() }
 }
@@ -33,16 +33,19 @@ fn produce_code(response: &ProduceResponse) -> ErrorCode {
     response.topics[0].partitions[0].error_code
 }
 
-fn commit_code(response: &TxnOffsetCommitResponse) -> ErrorCode {
+pub(crate) fn commit_code(response: &TxnOffsetCommitResponse) -> ErrorCode {
     response.topics[0].partitions[0].error_code
 }
 
 impl Producer {
-    async fn start(nodes: u64) -> anyhow::Result<Self> {
+    pub(crate) fn new(cluster: Cluster, nodes: u64) -> Self {
+        Self { cluster, nodes: (1..=nodes).collect(), id: -1, epoch: -1, sequence: 0 }
+    }
+
+    pub(crate) async fn start(nodes: u64) -> anyhow::Result<Self> {
         let cluster = Cluster::start_with(nodes, KAFKA_LISTEN).await?;
         cluster.create_topic(TOPIC, 1, &[]).await?;
-        let nodes = (1..=nodes).collect();
-        let mut producer = Self { cluster, nodes, id: -1, epoch: -1, sequence: 0 };
+        let mut producer = Self::new(cluster, nodes);
         producer.init(600_000).await?;
         Ok(producer)
     }
@@ -58,13 +61,17 @@ impl Producer {
         Ok(())
     }
 
-    async fn add_partition(&self) -> anyhow::Result<()> {
-        let request = AddPartitionsToTxnRequest {
+    pub(crate) fn add_partition_request(&self) -> AddPartitionsToTxnRequest {
+        AddPartitionsToTxnRequest {
             transactional_id: ID.to_owned(),
             producer_id: self.id,
             producer_epoch: self.epoch,
             topics: vec![TxnTopic { name: TOPIC.to_owned(), partitions: vec![0] }],
-        };
+        }
+    }
+
+    async fn add_partition(&self) -> anyhow::Result<()> {
+        let request = self.add_partition_request();
         let code = |response: &AddPartitionsToTxnResponse| {
             response.results_by_topic[0].results_by_partition[0].partition_error_code
         };
@@ -89,7 +96,7 @@ impl Producer {
         })
     }
 
-    async fn send(&mut self, value: &'static str) -> anyhow::Result<()> {
+    pub(crate) async fn send(&mut self, value: &'static str) -> anyhow::Result<()> {
         self.add_partition().await?;
         let request = self.produce_request(value)?;
         let (written, _) = call(self.live(), 9, &request, produce_code).await?;
@@ -97,7 +104,7 @@ impl Producer {
         Ok(())
     }
 
-    fn commit_request(&self, committed_offset: i64) -> TxnOffsetCommitRequest {
+    pub(crate) fn commit_request(&self, committed_offset: i64) -> TxnOffsetCommitRequest {
         let partitions = vec![TxnOffsetCommitPartition { committed_offset, ..Default::default() }];
         TxnOffsetCommitRequest {
             transactional_id: ID.to_owned(),
@@ -114,26 +121,35 @@ impl Producer {
         }
     }
 
-    async fn send_offset(&self, offset: i64) -> anyhow::Result<()> {
-        let add = AddOffsetsToTxnRequest {
+    pub(crate) fn add_offsets_request(&self) -> AddOffsetsToTxnRequest {
+        AddOffsetsToTxnRequest {
             transactional_id: ID.to_owned(),
             producer_id: self.id,
             producer_epoch: self.epoch,
             group_id: ID.to_owned(),
-        };
-        let (added, _) = call(self.live(), 3, &add, |r| r.error_code).await?;
+        }
+    }
+
+    pub(crate) async fn add_offsets(&self) -> anyhow::Result<()> {
+        let (added, _) =
+            call(self.live(), 3, &self.add_offsets_request(), |r| r.error_code).await?;
         ensure!(added.error_code == ErrorCode::None, "{added:?}");
+        Ok(())
+    }
+
+    pub(crate) async fn send_offset(&self, offset: i64) -> anyhow::Result<()> {
+        self.add_offsets().await?;
         let (sent, _) = call(self.live(), 3, &self.commit_request(offset), commit_code).await?;
         ensure!(commit_code(&sent) == ErrorCode::None, "{sent:?}");
         Ok(())
     }
 
-    fn end_request(&self, committed: bool) -> EndTxnRequest {
+    pub(crate) fn end_request(&self, committed: bool) -> EndTxnRequest {
         let (producer_id, producer_epoch) = (self.id, self.epoch);
         EndTxnRequest { transactional_id: ID.to_owned(), producer_id, producer_epoch, committed }
     }
 
-    async fn end(&self, version: i16, commit: bool) -> anyhow::Result<ErrorCode> {
+    pub(crate) async fn end(&self, version: i16, commit: bool) -> anyhow::Result<ErrorCode> {
         let request = self.end_request(commit);
         Ok(call(self.live(), version, &request, |r| r.error_code).await?.0.error_code)
     }
@@ -205,11 +221,10 @@ async fn a_request_on_a_closed_connection_is_dropped() -> anyhow::Result<()> {
 async fn a_late_end_on_an_open_connection_is_rejected() -> anyhow::Result<()> {
     let mut producer = Producer::start(1).await?;
     producer.send("first").await?;
-    let mut stale = connect(&producer.cluster, 1).await?;
+    let stale = connect(&producer.cluster, 1).await?;
     assert_eq!(producer.end(3, true).await?, ErrorCode::None);
     producer.send("debit").await?;
-    let late = stale.ask(3, &producer.end_request(true)).await?;
-    assert_eq!(late.error_code, ErrorCode::CoordinatorNotAvailable);
+    assert!(stale.gets_hung_up_on(&encode_request(1, 3, &producer.end_request(true))).await?);
     producer.send("credit").await?;
     assert_eq!(producer.end(3, false).await?, ErrorCode::None);
     assert_eq!(producer.committed().await?, ["first"]);
@@ -220,21 +235,20 @@ async fn a_late_end_on_an_open_connection_is_rejected() -> anyhow::Result<()> {
 async fn a_late_init_on_an_open_connection_fences_nobody() -> anyhow::Result<()> {
     let cluster = Cluster::start_with(1, KAFKA_LISTEN).await?;
     cluster.create_topic(TOPIC, 1, &[]).await?;
-    let mut producer = Producer { cluster, nodes: vec![1], id: -1, epoch: -1, sequence: 0 };
+    let mut producer = Producer::new(cluster, 1);
     // The first `stale` is older than the coordinator, and the second only than the producer.
     for value in ["new id", "known id"] {
-        let mut stale = connect(&producer.cluster, 1).await?;
+        let stale = connect(&producer.cluster, 1).await?;
         producer.init(600_000).await?;
-        let late = stale.ask(4, &init_request(600_000)).await?;
-        assert_eq!(late.error_code, ErrorCode::CoordinatorNotAvailable);
+        assert!(stale.gets_hung_up_on(&encode_request(1, 4, &init_request(600_000))).await?);
         producer.send(value).await?;
         assert_eq!(producer.end(3, true).await?, ErrorCode::None);
     }
+    let mut busy = connect(&producer.cluster, 1).await?;
+    busy.ask(3, &producer.add_partition_request()).await?;
     let mut successor = connect(&producer.cluster, 1).await?;
-    producer.send("aborted").await?;
-    let first = successor.ask(4, &init_request(600_000)).await?;
-    assert_eq!(first.error_code, ErrorCode::CoordinatorNotAvailable);
-    producer.send("the predecessor is busy").await?;
+    busy.ask(3, &producer.add_partition_request()).await?;
+    busy.ask(9, &producer.produce_request("aborted")?).await?;
     assert_eq!(successor.ask(4, &init_request(600_000)).await?.error_code, ErrorCode::None);
     assert_eq!(producer.end(3, true).await?, ErrorCode::ProducerFenced);
     assert_eq!(producer.committed().await?, ["new id", "known id"]);
@@ -244,16 +258,12 @@ async fn a_late_init_on_an_open_connection_fences_nobody() -> anyhow::Result<()>
 #[tokio::test]
 async fn a_late_offset_commit_on_an_open_connection_is_rejected() -> anyhow::Result<()> {
     let producer = Producer::start(1).await?;
-    let mut stale = connect(&producer.cluster, 1).await?;
+    let stale = connect(&producer.cluster, 1).await?;
     producer.send_offset(1).await?;
     assert_eq!(producer.end(3, true).await?, ErrorCode::None);
     producer.send_offset(2).await?;
-    let late = stale.ask(3, &producer.commit_request(1)).await?;
-    assert_eq!(commit_code(&late), ErrorCode::CoordinatorNotAvailable);
-    // Only a client that is still connected retries.
-    let retried = stale.ask(3, &producer.commit_request(3)).await?;
-    assert_eq!(commit_code(&retried), ErrorCode::None);
-    Ok(())
+    assert!(stale.gets_hung_up_on(&encode_request(1, 3, &producer.commit_request(1))).await?);
+    producer.send_offset(3).await
 }
 
 /// On the gRPC port any node forwards to the coordinator.
@@ -290,7 +300,10 @@ async fn a_recreated_topic_fails_only_the_open_transaction() -> anyhow::Result<(
     assert_eq!(produce_code(&rejected), ErrorCode::InvalidTxnState);
     assert_eq!(producer.end(3, false).await?, ErrorCode::None);
     producer.add_partition().await?;
-    let written = leader.ask(9, &producer.produce_request("next")?).await?;
+    // The new partition does not know the producer, so it accepts only the retry.
+    let next = producer.produce_request("next")?;
+    assert_eq!(produce_code(&leader.ask(9, &next).await?), ErrorCode::LeaderNotAvailable);
+    let written = leader.ask(9, &next).await?;
     assert_eq!(produce_code(&written), ErrorCode::None);
     assert_eq!(producer.end(3, true).await?, ErrorCode::None);
     assert_eq!(producer.committed().await?, ["next"]);

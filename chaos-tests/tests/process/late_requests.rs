@@ -1,5 +1,8 @@
-//! Requests of transactions that come late, twice or all at once, as networks deliver them. Each
-//! test sends its requests itself, where the client would wait for an answer.
+//! Requests that arrive late, twice or all at once. Each test sends its requests itself, where a
+//! client would wait for the response.
+
+mod kafka;
+mod tokens;
 
 use anyhow::Context as _;
 use futures::future::{join_all, try_join_all};

@@ -8,6 +8,7 @@
 use super::Producer;
 use crate::channel::Connection;
 use crate::client::Asked;
+use crate::fencing::fenced_call;
 use crate::{Client, ClientError, Consumer, ConsumerError};
 use ottla_proto::v1::{self, ErrorReason as R};
 use parking_lot::Mutex;
@@ -163,9 +164,9 @@ impl Transactions {
             transactional_id: self.id.clone(),
             timeout_ms: u32::try_from(self.timeout.as_millis()).unwrap_or(u32::MAX),
             expected: former.map(to_wire),
+            fencing_token: None,
         };
-        let call =
-            async |to: Connection, request| to.transactions().init_transactions(request).await;
+        let call = fenced_call!(transactions.init_transactions(v1::InitTransactionsRequest));
         let admin = self.client.admin();
         from_wire(
             admin.ask("initializing transactions", Asked::ToChange, request, call).await?.producer,

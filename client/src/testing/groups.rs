@@ -225,6 +225,10 @@ impl GroupService for Node {
         let request = request.into_inner();
         let mut state = self.cluster.state.lock();
         let coordinator = &mut state.coordinator;
+        let token = coordinator.commits as u64 + 1;
+        if request.fencing_token != Some(token) {
+            return Err(ApiError::fenced(token).into());
+        }
         if let Some(error) = &coordinator.refuse_commits {
             return Err(error.clone().into());
         }
@@ -254,7 +258,7 @@ impl GroupService for Node {
             coordinator.groups.commit(&group, &committer, commits, now).map_err(refusal)?;
         coordinator.write(&records);
         coordinator.commits += 1;
-        Ok(Response::new(v1::CommitOffsetsResponse { header: None }))
+        Ok(Response::new(v1::CommitOffsetsResponse { header: None, fencing_token: token + 1 }))
     }
 
     async fn describe_lag(

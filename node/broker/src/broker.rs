@@ -87,6 +87,7 @@ impl Broker {
             listener: session.map(|session| Arc::clone(&session.listener().name)),
             connection,
             client: None,
+            connected_at: None,
         }
     }
 

@@ -6,6 +6,7 @@ use crate::clients::{Client, Clients, Protocol, Reason};
 use crate::connection::{Charge, Connection};
 use crate::quotas::{Quota, QuotaAccount, Throttle};
 use ottla_access::{Operation, Resource, Rights};
+use ottla_coordinator::Guard;
 use ottla_metadata::records::{Addresses, DEFAULT_LISTENER};
 use ottla_proto::internal::v1::ShareUser;
 use ottla_proto::{ApiError, Leader, v1};
@@ -26,12 +27,16 @@ pub struct RequestContext {
     pub(crate) connection: Option<Arc<Connection>>,
     /// `None` for nodes and the console.
     pub(crate) client: Option<Arc<Client>>,
+    /// When this node accepted the connection, if it is a Kafka client's.
+    pub(crate) connected_at: Option<Instant>,
 }
 
 impl RequestContext {
     /// Lists the caller among the node's clients. `software` has the form `name/version`.
     #[must_use]
     pub fn of_client(mut self, clients: &Arc<Clients>, protocol: Protocol, software: &str) -> Self {
+        let kafka_connection = self.connection.as_ref().filter(|_| protocol == Protocol::Kafka);
+        self.connected_at = kafka_connection.map(|it| it.accepted_at);
         self.client = self.connection.as_ref().map(|it| {
             clients.identify(
                 &it.session().client,
@@ -126,8 +131,10 @@ impl RequestContext {
         self.connection.as_ref().is_some_and(|it| it.was_closed_by_node())
     }
 
-    pub(crate) fn connected_at(&self) -> Option<Instant> {
-        self.connection.as_ref().map(|connection| connection.accepted_at)
+    /// Returns what shows a coordinator that the request is not late.
+    #[must_use]
+    pub fn guard(&self, fencing_token: Option<u64>) -> Guard {
+        self.connected_at.map_or(Guard::from_token(fencing_token), Guard::Connection)
     }
 
     /// Checks a permission. [`Broker::call`](crate::Broker::call) does so for each operation.

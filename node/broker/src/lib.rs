@@ -39,6 +39,7 @@ pub use catalog::{Catalog, CatalogWatch, NodeInfo, Partition, Topic};
 pub use context::RequestContext;
 pub use forward::Routing;
 pub use operation::{Dispatch, MAX_TIMEOUT, Operation, Policy};
+pub use ottla_coordinator::{Guard, is_stale_connection};
 pub use ottla_host::wall_clock_ms as now_ms;
 pub use ottla_mirror::{QUEUE_CONFIG, encode_queue, lag_records as mirror_lag_records};
 pub use peers::{PeerResponse, Peers};

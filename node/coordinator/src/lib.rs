@@ -12,7 +12,7 @@
 //!
 //! Not its job: gRPC, forwarding requests, and creating the topics.
 
-mod connection_fence;
+mod fence;
 pub mod group;
 mod records;
 mod request;
@@ -20,5 +20,6 @@ mod runtime;
 pub mod share;
 pub mod transaction;
 
+pub use fence::{Guard, is_stale_connection};
 pub use records::{EncodedRecord, UnreadableRecord};
 pub use request::{Coordinator, Request};

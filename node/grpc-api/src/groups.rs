@@ -2,6 +2,7 @@
 
 use crate::service::{Reply, service};
 use crate::transactions::producer;
+use ottla_broker::Guard;
 use ottla_broker::group::{
     CommitOffsets, CommittedBy, Committer, ConsumerHeartbeat, CoordinatorKey, DescribeGroup,
     FetchOffsets, FindCoordinator, GroupDescription, GroupSummary, ListGroups, classic,
@@ -48,8 +49,8 @@ service! {
         &self,
         request: Request<v1::CommitOffsetsRequest>,
     ) -> Reply<v1::CommitOffsetsResponse> {
-        self.run(request, commit).await?;
-        Ok(Response::new(v1::CommitOffsetsResponse { header: self.broker.header() }))
+        let fencing_token = self.run(request, commit).await?.fencing_token;
+        Ok(Response::new(v1::CommitOffsetsResponse { header: self.broker.header(), fencing_token }))
     }
 
     async fn fetch_offsets(
@@ -79,7 +80,14 @@ let (groups, coverage) = (groups.into_iter().map(listed).collect(), Some(coverag
 }
 
 fn commit(request: v1::CommitOffsetsRequest) -> Result<CommitOffsets, ApiError> {
-    let v1::CommitOffsetsRequest { group, member_id, member_epoch, offsets, transaction } = request;
+    let v1::CommitOffsetsRequest {
+        group,
+        member_id,
+        member_epoch,
+        offsets,
+        transaction,
+        fencing_token,
+    } = request;
     let committer =
         member_id.map_or(Committer::Anybody, |id| Committer::Member(id.into(), member_epoch));
     let transaction = transaction.map(
@@ -95,6 +103,7 @@ fn commit(request: v1::CommitOffsetsRequest) -> Result<CommitOffsets, ApiError> 
         transaction,
         offsets,
         strict: true,
+        guard: Guard::from_token(fencing_token),
     })
 }
 

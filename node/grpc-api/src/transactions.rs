@@ -54,10 +54,16 @@ service! {
 }
 
 fn init(request: v1::InitTransactionsRequest) -> Result<InitTransactions, ApiError> {
-    let v1::InitTransactionsRequest { transactional_id, timeout_ms, expected } = request;
+    let v1::InitTransactionsRequest { transactional_id, timeout_ms, expected, fencing_token } =
+        request;
     let timeout_ms = if timeout_ms == 0 { DEFAULT_TIMEOUT_MS } else { timeout_ms };
     let init = Init { timeout_ms, expected: expected.map(producer) };
-    Ok(InitTransactions { id: transactional_id.into(), init, routing: Routing::Forward })
+    Ok(InitTransactions {
+        id: transactional_id.into(),
+        init,
+        fencing_token,
+        routing: Routing::Forward,
+    })
 }
 
 fn end(request: v1::EndTransactionRequest) -> Result<EndTransaction, ApiError> {

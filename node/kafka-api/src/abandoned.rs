@@ -4,7 +4,7 @@
 //! frozen, it reads the first copy later, when the client may be in its next transaction or may
 //! have committed newer offsets. Many requests carry nothing that would reveal this.
 
-use ottla_kafka::AnyRequest;
+use ottla_kafka::{AnyRequest, Request as _};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum OnClose {
@@ -50,4 +50,24 @@ impl OnClose {
             _ => Self::Execute,
         }
     }
+}
+
+/// Returns whether the consumers of Java and librdkafka send an API on the connection that they
+/// reserve for their group's coordinator.
+pub(super) fn fits_coordinator_connection(api_key: i16) -> bool {
+    use ottla_kafka::messages::*;
+    [
+        ApiVersionsRequest::API.key,
+        SaslHandshakeRequest::API.key,
+        SaslAuthenticateRequest::API.key,
+        MetadataRequest::API.key,
+        OffsetCommitRequest::API.key,
+        OffsetFetchRequest::API.key,
+        JoinGroupRequest::API.key,
+        SyncGroupRequest::API.key,
+        HeartbeatRequest::API.key,
+        LeaveGroupRequest::API.key,
+        ConsumerGroupHeartbeatRequest::API.key,
+    ]
+    .contains(&api_key)
 }

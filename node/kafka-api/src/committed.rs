@@ -7,7 +7,7 @@ use ottla_broker::group::CoordinatorError;
 use ottla_broker::group::classic::Member;
 use ottla_broker::group::{CommitOffsets, CommittedBy, Committer, DeleteOffsets, FetchOffsets};
 use ottla_broker::transaction::{Producer, TransactionRef};
-use ottla_broker::{Catalog, Routing};
+use ottla_broker::{Catalog, Guard, Routing};
 use ottla_kafka::messages::*;
 use ottla_kafka::{ConsumerSubscription, ErrorCode, Request};
 use ottla_proto::v1::{self, ErrorReason};
@@ -57,6 +57,10 @@ impl Handler {
             let (Some(name), id) = (name, self.requested_id::<R>(topic.topic_id)) else { continue };
             offsets.extend(topic.partitions.iter().map(|one| offset_commit(name, id, one)));
         }
+        // An admin client resets offsets with this request, and librdkafka's does not retry it.
+        let may_be_reset = self.is_shared_connection
+            && matches!(committer, CommittedBy::Consumer(Committer::Anybody));
+        let guard = if may_be_reset { Guard::None } else { self.context.guard(None) };
         let commit = CommitOffsets {
             group: group_name(&group),
             committer,
@@ -64,8 +68,9 @@ impl Handler {
             offsets,
             strict: false,
             retention_ms,
+            guard,
         };
-        let mut errors = self.call(commit).await.map(Vec::into_iter);
+        let mut errors = self.call(commit).await.map(|result| result.errors.into_iter());
         let mut result = |topic: Option<&str>, partition: OffsetCommitPartition| PartitionError {
             index: partition.index,
             error_code: match &mut errors {

@@ -3,7 +3,7 @@
 mod long_produce;
 
 use super::Handler;
-use super::abandoned::OnClose;
+use super::abandoned::{OnClose, fits_coordinator_connection};
 use super::errors::{code, for_response};
 use super::fetch::FetchState;
 use super::produce::ProduceState;
@@ -69,6 +69,8 @@ enum CloseReason {
     Unauthenticated,
     #[error("authentication failed")]
     LoginFailed,
+    #[error("the client may have abandoned the connection")]
+    Stale,
 }
 
 /// Serves until `stop`.
@@ -94,6 +96,7 @@ pub fn serve(
                 fetch: FetchState::default(),
                 sasl: Sasl::default(),
                 login_failed: false,
+                is_shared: false,
                 client_id: String::new(),
                 software: String::new(),
             };
@@ -128,6 +131,8 @@ struct Client {
     principal: Arc<Principal>,
     /// Whether authentication failed. The connection closes after that response.
     login_failed: bool,
+    /// Whether any request did not [fit](fits_coordinator_connection) a coordinator connection.
+    is_shared: bool,
     /// From the latest request.
     client_id: String,
     /// `name/version`, if the client reports them (KIP-511).
@@ -244,7 +249,10 @@ impl Client {
                 context.record_error(&ApiError::new(ErrorReason::AuthenticationFailed, message))
             }
             // The last two are already recorded.
-            CloseReason::Io(_) | CloseReason::ProduceRejected | CloseReason::LoginFailed => {
+            CloseReason::Io(_)
+            | CloseReason::Stale
+            | CloseReason::ProduceRejected
+            | CloseReason::LoginFailed => {
                 tracing::debug!(%error, "a Kafka client's connection ends")
             }
         }
@@ -252,6 +260,7 @@ impl Client {
 
     fn admit(&mut self, header: &RequestHeader) -> Result<(), CloseReason> {
         header.client_id.as_deref().unwrap_or_default().clone_into(&mut self.client_id);
+        self.is_shared |= !fits_coordinator_connection(header.api_key);
         self.is_admitted(header.api_key).then_some(()).ok_or(CloseReason::Unauthenticated)
     }
 
@@ -277,6 +286,8 @@ impl Client {
             context,
             version,
             shares: Arc::clone(&self.shares),
+            is_shared_connection: self.is_shared,
+            is_stale: false.into(),
         }
     }
 
@@ -411,6 +422,9 @@ impl Client {
                     $(AnyRequest::$request(request) => {
                         let started = Instant::now();
                         let response = handler.$method(request).boxed().await;
+                        if handler.is_stale.into_inner() {
+                            return Err(CloseReason::Stale);
+                        }
                         if let Some(kind) = $kind {
                             self.broker.metrics().succeeded(kind, started.elapsed());
                         }

@@ -206,7 +206,9 @@ impl Handler {
     pub(super) async fn delete_groups(&self, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
         let mut results = Vec::new();
         for group_id in request.group_names {
-            let deleted = self.call(v1::DeleteGroupRequest { group: group_name(&group_id) }).await;
+            let delete =
+                v1::DeleteGroupRequest { group: group_name(&group_id), fencing_token: None };
+            let deleted = self.call(delete).await;
             let mut error_code = deleted.err().map_or(ErrorCode::None, |error| of_group(&error));
             if error_code == ErrorCode::GroupIdNotFound {
                 let deleted = self

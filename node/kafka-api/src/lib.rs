@@ -41,12 +41,13 @@ pub use connection::serve;
 use futures::{StreamExt as _, stream::FuturesOrdered};
 use ottla_access::Resource;
 use ottla_broker::log::Isolation;
-use ottla_broker::{Broker, Dispatch, MAX_TIMEOUT, NodeInfo, RequestContext};
+use ottla_broker::{Broker, Dispatch, MAX_TIMEOUT, NodeInfo, RequestContext, is_stale_connection};
 use ottla_kafka::Request;
 use ottla_kafka::messages::NO_OPERATIONS;
 use ottla_proto::{ApiError, LeaderEpoch, NodeId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -66,6 +67,10 @@ struct Handler {
     version: i16,
     /// The share group members of the request's connection.
     shares: shares::SharedSessions,
+    /// Whether the connection serves more than a consumer's requests to its coordinator.
+    is_shared_connection: bool,
+    /// Set if a coordinator found the connection stale. It is then closed without a response.
+    is_stale: AtomicBool,
 }
 
 impl Handler {
@@ -81,7 +86,11 @@ impl Handler {
         operation: O,
         deadline: Instant,
     ) -> Result<O::Response, E> {
-        self.broker.call(&self.context, operation, deadline).await
+        let result = self.broker.call(&self.context, operation, deadline).await;
+        if result.as_ref().is_err_and(|error| is_stale_connection(&error.clone().into())) {
+            self.is_stale.store(true, Ordering::Relaxed);
+        }
+        result
     }
 
     /// The id of a requested topic, if this version of `R` has ids instead of names.

@@ -277,6 +277,7 @@ fn heartbeat(
         },
         session_timeout_ms: 0,
         sequence: 0,
+        fencing_token: None,
     }
 }
 

@@ -59,7 +59,8 @@ impl Handler {
                 let timeout_ms = u32::try_from(request.transaction_timeout_ms).unwrap_or_default();
                 let init =
                     Init { timeout_ms, expected: (id >= 0).then_some(Producer { id, epoch }) };
-                self.call(InitTransactions { id: name.into(), init, routing: Routing::Local }).await
+                let (id, routing) = (name.into(), Routing::Local);
+                self.call(InitTransactions { id, init, fencing_token: None, routing }).await
             }
         };
         result.map_err(|error| of_coordinator(&error))

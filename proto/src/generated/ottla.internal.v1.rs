@@ -4640,6 +4640,9 @@ impl TransactionOutcome {
 pub struct CoordinateRequest {
     #[prost(string, tag = "1")]
     pub transactional_id: ::prost::alloc::string::String,
+    /// With `init` and `abort`: see ottla.v1.InitTransactionsRequest.
+    #[prost(fixed64, optional, tag = "8")]
+    pub fencing_token: ::core::option::Option<u64>,
     #[prost(oneof = "coordinate_request::Request", tags = "2, 3, 4, 5, 6, 7")]
     pub request: ::core::option::Option<coordinate_request::Request>,
 }

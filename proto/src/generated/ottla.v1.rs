@@ -5464,6 +5464,10 @@ pub struct HeartbeatRequest {
     /// every request. The group's `consumer.session.timeout.ms` overrides it.
     #[prost(uint32, tag = "14")]
     pub session_timeout_ms: u32,
+    /// Send when joining, so that a delayed join cannot add a member that has left. As in
+    /// `CommitOffsetsRequest`.
+    #[prost(fixed64, optional, tag = "15")]
+    pub fencing_token: ::core::option::Option<u64>,
     #[prost(oneof = "heartbeat_request::Departure", tags = "4, 5")]
     pub departure: ::core::option::Option<heartbeat_request::Departure>,
 }
@@ -5539,6 +5543,12 @@ pub struct CommitOffsetsRequest {
     /// If set, the offsets take effect when this transaction commits.
     #[prost(message, optional, tag = "5")]
     pub transaction: ::core::option::Option<TransactionOfProducer>,
+    /// Keeps an abandoned attempt from overwriting a later commit. Send the token of the last response,
+    /// or 0 at first. With a stale token the call fails with `INVALID_UPDATE_VERSION` and changes
+    /// nothing. Repeat it with the `fencing_token` from that error's metadata, as often as the error
+    /// occurs. Absent: the call is not fenced.
+    #[prost(fixed64, optional, tag = "6")]
+    pub fencing_token: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransactionOfProducer {
@@ -5553,6 +5563,9 @@ pub struct TransactionOfProducer {
 pub struct CommitOffsetsResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
+    /// For the next commit.
+    #[prost(fixed64, tag = "2")]
+    pub fencing_token: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FetchOffsetsRequest {
@@ -5677,6 +5690,9 @@ pub struct GroupMember {
 pub struct DeleteGroupRequest {
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
+    /// As in `CommitOffsetsRequest`.
+    #[prost(fixed64, optional, tag = "2")]
+    pub fencing_token: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteGroupResponse {
@@ -10123,8 +10139,10 @@ pub mod producer_service_client {
     ///
     /// * In each partition, the first batch of an ID and epoch has sequence 0. Each later batch has
     ///  the previous record's sequence plus 1, wrapping to 0 after 2147483647. Any other sequence
-    ///  fails with `OUT_OF_ORDER_SEQUENCE` and is not written. A partition accepts any sequence from
-    ///  an unknown or expired producer (idle for a day).
+    ///  fails with `OUT_OF_ORDER_SEQUENCE` and is not written.
+    /// * A partition does not know a producer that is new to it, or has been idle for a day. It
+    ///  rejects a sequence above 0 once with `LEADER_NOT_AVAILABLE`, and accepts the retry.
+    /// * After a failure, resend only the partition's oldest unacknowledged batch until it succeeds.
     /// * The oldest unacknowledged batch of a partition must be among the last five sent.
     /// * A retry must be identical, byte for byte.
     /// * After abandoning a batch that may have been written, the producer waits for the outcome of
@@ -10251,8 +10269,10 @@ pub mod producer_service_server {
     ///
     /// * In each partition, the first batch of an ID and epoch has sequence 0. Each later batch has
     ///  the previous record's sequence plus 1, wrapping to 0 after 2147483647. Any other sequence
-    ///  fails with `OUT_OF_ORDER_SEQUENCE` and is not written. A partition accepts any sequence from
-    ///  an unknown or expired producer (idle for a day).
+    ///  fails with `OUT_OF_ORDER_SEQUENCE` and is not written.
+    /// * A partition does not know a producer that is new to it, or has been idle for a day. It
+    ///  rejects a sequence above 0 once with `LEADER_NOT_AVAILABLE`, and accepts the retry.
+    /// * After a failure, resend only the partition's oldest unacknowledged batch until it succeeds.
     /// * The oldest unacknowledged batch of a partition must be among the last five sent.
     /// * A retry must be identical, byte for byte.
     /// * After abandoning a batch that may have been written, the producer waits for the outcome of
@@ -10400,6 +10420,12 @@ pub struct InitTransactionsRequest {
     /// `PRODUCER_FENCED` if another producer has initialized since.
     #[prost(message, optional, tag = "3")]
     pub expected: ::core::option::Option<ProducerIdentity>,
+    /// Keeps an abandoned attempt from fencing the producer that its retry started. Send 0 first: the
+    /// call fails with `INVALID_UPDATE_VERSION` and changes nothing. Repeat it with the `fencing_token`
+    /// from that error's metadata, as often as the error occurs. Absent: the call is not fenced. It is
+    /// not needed with `expected`.
+    #[prost(fixed64, optional, tag = "4")]
+    pub fencing_token: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct InitTransactionsResponse {
@@ -10481,6 +10507,9 @@ pub struct TransactionPartition {
 pub struct AbortTransactionRequest {
     #[prost(string, tag = "1")]
     pub transactional_id: ::prost::alloc::string::String,
+    /// As in `InitTransactionsRequest`.
+    #[prost(fixed64, optional, tag = "2")]
+    pub fencing_token: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AbortTransactionResponse {

@@ -65,27 +65,6 @@ export class Admin {
     await this.cluster.call(build(randomBytes(16)), { final: "UNKNOWN_TOPIC", signal });
   }
 
-  /** The fencing token keeps an abandoned attempt from taking effect after its retry. */
-  async #changeQueue<R>(
-    build: (fencingToken: bigint) => Request<R>,
-    signal?: AbortSignal,
-  ): Promise<R> {
-    const deadline = this.cluster.deadline();
-    let token = 0n;
-    let indefinite = false;
-    for (;;) {
-      const sent = build(token);
-      try {
-        return await this.cluster.call(sent, { deadline, final: "INVALID_UPDATE_VERSION", signal });
-      } catch (cause) {
-        const error = toError(cause);
-        indefinite ||= error.indefinite && token !== 0n;
-        if (!error.metadata.fencing_token) throw error.with({ indefinite });
-        token = BigInt(error.metadata.fencing_token);
-      }
-    }
-  }
-
   /** Creates a topic. Omitted values get the cluster's defaults. */
   async createTopic(name: string, options: TopicOptions = {}): Promise<void> {
     const { partitions, replicationFactor, config = {}, ifNotExists, signal, ...rest } = options;
@@ -208,9 +187,9 @@ export class Admin {
       },
     };
     for (const topic of change.topics) await this.cluster.describeTopic(topic, signal);
-    await this.#changeQueue(
+    await this.cluster.callFenced(
       (fencingToken) => request(QUEUES.alterShareGroup, { ...change, fencingToken }),
-      signal,
+      { signal },
     );
   }
 
@@ -224,9 +203,9 @@ export class Admin {
     this.cluster.log.warnUnknown("bindQueue", rest);
     const change = { group: name, topic, add: encodeFilters(filters), replace };
     await this.cluster.describeTopic(topic, signal);
-    await this.#changeQueue(
+    await this.cluster.callFenced(
       (fencingToken) => request(QUEUES.bindShareGroup, { ...change, fencingToken }),
-      signal,
+      { signal },
     );
   }
 
@@ -244,9 +223,9 @@ export class Admin {
       remove: filters && encodeFilters(filters),
       replace: !filters,
     };
-    await this.#changeQueue(
+    await this.cluster.callFenced(
       (fencingToken) => request(QUEUES.bindShareGroup, { ...change, fencingToken }),
-      signal,
+      { signal },
     );
   }
 
@@ -261,9 +240,9 @@ export class Admin {
       url === null
         ? undefined
         : { url, secrets: secret ? [secret] : [], headers: lines?.join("\n"), maxConcurrency };
-    await this.#changeQueue(
+    await this.cluster.callFenced(
       (fencingToken) => request(QUEUES.alterPush, { group: name, push, fencingToken }),
-      signal,
+      { signal },
     );
   }
 
@@ -313,9 +292,9 @@ export class Admin {
   ): Promise<number> {
     this.cluster.log.warnUnknown("purgeQueue", rest);
     const change = { group: name, topic, requestId: randomBytes(8).readBigUInt64LE() };
-    const { cancelled } = await this.#changeQueue(
+    const { cancelled } = await this.cluster.callFenced(
       (fencingToken) => request(QUEUES.cancelJobs, { ...change, fencingToken }),
-      signal,
+      { signal },
     );
     return Number(cancelled);
   }
@@ -324,9 +303,9 @@ export class Admin {
   async deleteQueue(name: string, { signal, ...rest }: Cancellable = {}): Promise<void> {
     this.cluster.log.warnUnknown("deleteQueue", rest);
     try {
-      await this.#changeQueue(
+      await this.cluster.callFenced(
         (fencingToken) => request(QUEUES.deleteShareGroup, { group: name, fencingToken }),
-        signal,
+        { signal },
       );
     } catch (error) {
       // An earlier attempt may have deleted the queue.

@@ -130,7 +130,8 @@ export class Cluster {
         indefinite ||= address !== undefined && error.indefinite;
         if (scope.signal.aborted) break;
         this.log.debug(`${sent.method.name} to ${address ?? "an unknown node"} failed: ${error}`);
-        if (!error.retriable || error.reason === final) throw error.with({ indefinite });
+        if (!error.retriable || error.reason === final || error.metadata.fencing_token)
+          throw error.with({ indefinite });
         // A node's reason says more than the expiry of the last attempt.
         if (!last || last instanceof UnavailableError || !(error instanceof UnavailableError))
           last = error;
@@ -142,6 +143,30 @@ export class Cluster {
     if (this.#lifetime.signal.aborted)
       throw new ClosedError("the client is closed", { indefinite });
     throw this.timeoutError(sent.method.name, indefinite, last);
+  }
+
+  /**
+   * The fencing token keeps an abandoned attempt from taking effect after its retry. Without
+   * `token`, the first attempt only fetches one, so it cannot have taken effect.
+   */
+  async callFenced<R>(
+    build: (fencingToken: bigint) => Request<R>,
+    options: CallOptions = {},
+    token?: bigint,
+  ): Promise<R> {
+    const { deadline = this.deadline() } = options;
+    let indefinite = false;
+    for (;;) {
+      const sent = build(token ?? 0n);
+      try {
+        return await this.call(sent, { ...options, deadline });
+      } catch (cause) {
+        const error = toError(cause);
+        indefinite ||= error.indefinite && token !== undefined;
+        if (!error.metadata.fencing_token) throw error.with({ indefinite });
+        token = BigInt(error.metadata.fencing_token);
+      }
+    }
   }
 
   timeoutError(operation: string, indefinite: boolean, cause = this.lastFailure): OttlaError {

@@ -23,7 +23,7 @@ impl Teller {
         let request = v1::InitTransactionsRequest {
             transactional_id: name.to_owned(),
             timeout_ms: 600_000,
-            expected: None,
+            ..Default::default()
         };
         let response = cluster.transaction_client(1)?.init_transactions(request).await?;
         Ok(Self { name, producer: response.into_inner().producer.context("a producer")? })

@@ -259,7 +259,7 @@ fn table() -> Vec<(&'static str, Bytes, Needs)> {
         ),
         (
             "ottla.v1.GroupService/DeleteGroup",
-            body(v1::DeleteGroupRequest { group: name() }),
+            body(v1::DeleteGroupRequest { group: name(), ..Default::default() }),
             group(O::Delete),
         ),
         (

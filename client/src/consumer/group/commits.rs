@@ -217,6 +217,7 @@ impl Committer {
             member_epoch: epoch.unwrap_or_default(),
             offsets: progress.iter().map(offset).collect(),
             transaction: of.cloned(),
+            fencing_token: None,
         };
         self.link.commit(request, deadline).await
     }

@@ -6,6 +6,7 @@
 use crate::backoff::{Backoff, Deadline};
 use crate::channel::Connection;
 use crate::client::{Asked, QUESTION_TIMEOUT, with_timeout};
+use crate::fencing::fenced_call;
 use crate::{Client, ClientError, HostPort};
 use ottla_proto::v1::{self, ErrorReason as R};
 use parking_lot::Mutex;
@@ -27,11 +28,14 @@ pub(crate) struct CoordinatorLink {
     group: Arc<str>,
     known: Arc<Mutex<Option<HostPort>>>,
     timeout: Arc<Mutex<Duration>>,
+    /// The fencing token from the last commit, which saves the next one a round trip.
+    commit_token: Arc<Mutex<u64>>,
 }
 
 impl CoordinatorLink {
     pub(crate) fn new(client: Client, group: Arc<str>) -> Self {
-        Self { client, group, known: Arc::default(), timeout: Arc::new(Mutex::new(MIN_TIMEOUT)) }
+        let timeout = Arc::new(Mutex::new(MIN_TIMEOUT));
+        Self { client, group, known: Arc::default(), timeout, commit_token: Arc::default() }
     }
 
     /// Sends one heartbeat, without retries.
@@ -40,6 +44,10 @@ impl CoordinatorLink {
         request: v1::HeartbeatRequest,
     ) -> Result<v1::HeartbeatResponse, ClientError> {
         let deadline = Deadline::after(*self.timeout.lock());
+        if request.member_epoch == 0 && request.departure.is_none() {
+            let join = fenced_call!(groups.heartbeat(v1::HeartbeatRequest));
+            return self.ask(deadline, request, join).await;
+        }
         let call = async |to: Connection, request| to.groups().heartbeat(request).await;
         self.ask(deadline, request, call).await
     }
@@ -50,8 +58,11 @@ impl CoordinatorLink {
         request: v1::CommitOffsetsRequest,
         deadline: Deadline,
     ) -> Result<(), ClientError> {
-        let call = async |to: Connection, request| to.groups().commit_offsets(request).await;
-        self.ask(deadline, request, call).await.map(drop)
+        let token = *self.commit_token.lock();
+        let call = fenced_call!(groups.commit_offsets(v1::CommitOffsetsRequest), token);
+        let response = self.ask(deadline, request, call).await?;
+        *self.commit_token.lock() = response.fencing_token;
+        Ok(())
     }
 
     /// Fetches committed offsets, without retries.

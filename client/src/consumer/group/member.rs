@@ -302,6 +302,7 @@ impl MemberTask {
             departure,
             sequence: self.sequence,
             session_timeout_ms: self.shared.session_timeout_ms,
+            fencing_token: None,
         }
     }
 }

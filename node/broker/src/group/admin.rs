@@ -4,6 +4,7 @@ use super::{CoordinatorError, Lag, classic, coordinate, messages};
 use crate::listing::list_partitions;
 use crate::operation::{Call, Operation};
 use ottla_access::Resource;
+use ottla_coordinator::Guard;
 use ottla_coordinator::group::consumer::{GroupError, GroupId};
 use ottla_proto::{ApiError, GROUPS_TOPIC, v1};
 use std::collections::BTreeMap;
@@ -88,7 +89,8 @@ impl Operation<CoordinatorError> for v1::DeleteGroupRequest {
     type Response = v1::DeleteGroupResponse;
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, CoordinatorError> {
-        coordinate(call, &self.group, call.broker.groups.delete(&self.group)).await?;
+        let guard = Guard::from_token(self.fencing_token);
+        coordinate(call, &self.group, call.broker.groups.delete(&self.group, guard)).await?;
         Ok(v1::DeleteGroupResponse { header: call.broker.header() })
     }
 }

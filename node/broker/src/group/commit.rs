@@ -8,10 +8,11 @@ use crate::operation::{Call, Operation, PendingAudit};
 use crate::transaction::{Producer, TransactionRef, add_partitions};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use ottla_access::Operation::Read;
-use ottla_coordinator::group::TransactionalCommit;
+use ottla_coordinator::Guard;
 use ottla_coordinator::group::consumer::{
     Commit, GroupError, InTransaction, MAX_OFFSET_METADATA_BYTES,
 };
+use ottla_coordinator::group::{OffsetCommit, TransactionalCommit};
 use ottla_metadata::image::Image;
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, PartitionId};
@@ -37,11 +38,18 @@ pub struct CommitOffsets {
     pub strict: bool,
     /// Keeps the offsets this long, if the cluster's retention is shorter.
     pub retention_ms: u64,
+    pub guard: Guard,
+}
+
+pub struct CommitResult {
+    /// The error of each offset that was not committed.
+    pub errors: Vec<Option<ApiError>>,
+    /// For the next commit.
+    pub fencing_token: u64,
 }
 
 impl Operation<CoordinatorError> for CommitOffsets {
-    /// The error of each offset that was not committed.
-    type Response = Vec<Option<ApiError>>;
+    type Response = CommitResult;
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, CoordinatorError> {
         // An offset reset looks like a commit of a consumer without membership, which repeats every
@@ -70,7 +78,7 @@ impl Operation<CoordinatorError> for CommitOffsets {
         let result = self.commit(call).await;
         audit.entry = None;
         match &result {
-            Ok(errors) => call.audit(&entry(errors), None),
+            Ok(result) => call.audit(&entry(&result.errors), None),
             Err(error) => {
                 principal.end_commit_series(&group);
                 let error = ApiError::from(error.clone());
@@ -85,21 +93,23 @@ impl Operation<CoordinatorError> for CommitOffsets {
 
 impl CommitOffsets {
     /// Commits without an audit entry. The caller has authorized the group.
-    pub(crate) async fn commit(
-        self,
-        call: Call<'_>,
-    ) -> Result<Vec<Option<ApiError>>, CoordinatorError> {
-        let Self { group, committer, transaction, offsets, strict, retention_ms } = self;
-        let Call { broker, deadline, .. } = call;
+    pub(crate) async fn commit(self, call: Call<'_>) -> Result<CommitResult, CoordinatorError> {
+        let Self { group, committer, transaction, offsets, strict, retention_ms, guard } = self;
+        let Call { broker, context, deadline } = call;
         let partition = offsets_partition(call, &group).await?;
         broker.groups.check(&group)?;
+        let request = |commits| OffsetCommit {
+            by: committer,
+            commits,
+            guard,
+            client_id: context.connected_at.map_or("", |_| context.client_id()).to_owned(),
+        };
         let (mut commits, mut errors) = (Vec::new(), Vec::new());
         if strict {
             commits = resolve_all(call, &offsets).await?;
             if let Err(beyond_end) = check_ends(call, &commits).await {
                 // A member that may not commit at all must learn that first, in order to rejoin.
-                coordinate(call, &group, broker.groups.commit(&group, committer, Vec::new()))
-                    .await?;
+                coordinate(call, &group, broker.groups.commit(&group, request(Vec::new()))).await?;
                 return Err(beyond_end.into());
             }
         } else {
@@ -109,24 +119,18 @@ impl CommitOffsets {
             errors.iter().flatten().for_each(|error| call.context.record_error(error));
         }
         commits.iter_mut().for_each(|commit| commit.retention_ms = retention_ms);
+        let result = |fencing_token| CommitResult { errors, fencing_token };
         let Some((producer, transaction)) = transaction else {
-            let commit = broker.groups.commit(&group, committer, commits);
-            return coordinate(call, &group, commit).await.map(|()| errors);
+            let commit = broker.groups.commit(&group, request(commits));
+            return coordinate(call, &group, commit).await.map(result);
         };
         let (asked_at, coordinator_epoch) =
             broker.transactions.admit_offsets(partition, producer, &transaction, deadline).await?;
-        let connected_at = call.context.connected_at().filter(|_| !transaction.adds_partition);
         let transaction =
             InTransaction { producer_id: producer.id, epoch: producer.epoch, coordinator_epoch };
-        let request = TransactionalCommit {
-            group: group.as_str().into(),
-            by: committer,
-            transaction,
-            asked_at,
-            connected_at,
-            commits,
-        };
-        coordinate(call, &group, broker.groups.commit_transactional(request)).await.map(|()| errors)
+        let transaction = TransactionalCommit { transaction, asked_at };
+        let commit = broker.groups.commit_transactional(&group, request(commits), transaction);
+        coordinate(call, &group, commit).await.map(result)
     }
 }
 

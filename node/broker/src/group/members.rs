@@ -61,6 +61,7 @@ impl Operation for ConsumerHeartbeat {
             .session_timeout_ms
             .or(requested_session_ms(call, &self.request)?)
             .unwrap_or_else(|| default_session_ms(options, self.default_session_ms));
+        let guard = call.context.guard(self.request.fencing_token);
         let heartbeat = Heartbeat {
             session_timeout_ms: (session_ms != options.session_timeout_ms).then_some(session_ms),
             interval_ms: config.heartbeat_interval_ms,
@@ -69,7 +70,8 @@ impl Operation for ConsumerHeartbeat {
             ..messages::heartbeat(self.request, call.context.host())?
         };
         let group = Arc::clone(&heartbeat.group);
-        let (response, interval_ms) = coordinate(call, &group, groups.heartbeat(heartbeat)).await?;
+        let (response, interval_ms) =
+            coordinate(call, &group, groups.heartbeat(heartbeat, guard)).await?;
         let lease_ms =
             GroupOptions { session_timeout_ms: session_ms, ..*options }.member_lease_ms();
         let image = call.broker.metadata.image();
@@ -121,7 +123,7 @@ impl Operation<CoordinatorError> for JoinGroup {
     type Response = classic::Joined;
 
     async fn execute(self, call: Call<'_>) -> Result<classic::Joined, CoordinatorError> {
-        let join = call.broker.groups.classic_join(&self.0, self.1, call.context.connected_at());
+        let join = call.broker.groups.classic_join(&self.0, self.1, call.context.guard(None));
         coordinate(call, &self.0, join).await
     }
 }

@@ -9,7 +9,7 @@ mod messages;
 mod offsets;
 
 pub use admin::{DescribeGroup, GroupDescription, GroupSummary, ListGroups};
-pub use commit::{AddOffsets, CommitOffsets};
+pub use commit::{AddOffsets, CommitOffsets, CommitResult};
 pub use lag::{Lag, Lags};
 pub use members::{
     ClassicHeartbeat, ConsumerHeartbeat, CoordinatorKey, FindCoordinator, JoinGroup, LeaveGroup,

@@ -4,7 +4,9 @@ use super::Result;
 use crate::Broker;
 use crate::group::{CommittedBy, Committer};
 use futures::future::join_all;
+use ottla_coordinator::Guard;
 use ottla_coordinator::Request as _;
+use ottla_coordinator::group::OffsetCommit;
 use ottla_coordinator::group::consumer::Commit;
 use ottla_coordinator::share::{Delete, Describe, SetStart, Unsubscribe};
 use ottla_metadata::image::Image;
@@ -101,7 +103,9 @@ pub(super) async fn commit(
         // Members have no position yet in a topic that is closed.
         let is_closed = commits.iter().all(|it| image.restore_of(it.partition.topic).is_some());
         let committer = if is_closed { Committer::Producer } else { Committer::Anybody };
-        return Ok(broker.groups.commit(&group, CommittedBy::Consumer(committer), commits).await?);
+        let by = CommittedBy::Consumer(committer);
+        let commit = OffsetCommit { by, commits, guard: Guard::None, client_id: String::new() };
+        return Ok(broker.groups.commit(&group, commit).await.map(drop)?);
     }
     if !deleted.is_empty() {
         tracing::info!(

@@ -340,6 +340,7 @@ impl Redrive<'_> {
             transaction: None,
             offsets: vec![offset],
             strict: true,
+            guard: crate::Guard::None,
         };
         Ok(commit.commit(self.call).await.map(drop)?)
     }

@@ -5,6 +5,7 @@ use crate::operation::{Call, Operation};
 use crate::{Broker, Routing};
 use ottla_access::Resource;
 use ottla_coordinator::Coordinator as _;
+use ottla_coordinator::Guard;
 use ottla_coordinator::transaction::{
     Abort, Describe, State, Transaction, TransactionCoordinator, TransactionalId,
 };
@@ -127,7 +128,8 @@ impl Operation for v1::AbortTransactionRequest {
     type Response = v1::AbortTransactionResponse;
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
-        call.broker.transactions.fence(&self.transactional_id.into(), Abort, call.deadline).await?;
+        let (id, guard) = (self.transactional_id.into(), Guard::from_token(self.fencing_token));
+        call.broker.transactions.fence(&id, Abort { guard }, guard, call.deadline).await?;
         Ok(v1::AbortTransactionResponse { header: call.broker.header() })
     }
 }

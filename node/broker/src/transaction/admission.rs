@@ -3,10 +3,10 @@
 use super::ProducerIds;
 use crate::forward::Router;
 use ottla_commitlog::format::{Premise, ValidBatch};
-use ottla_coordinator::Request;
 use ottla_coordinator::transaction::{
     AddPartitions, Added, Describe, Producer, TransactionCoordinator, TransactionalId,
 };
+use ottla_coordinator::{Guard, Request};
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, LeaderEpoch, PartitionId};
 use ottla_replication::Replicas;
@@ -30,15 +30,18 @@ pub struct TransactionRef {
 impl Transactions {
     /// Forwards a request that fences the current producer.
     ///
-    /// If the request waited while this node was frozen, the client's cancellation is queued right
-    /// behind it. A read-only round trip lets that cancellation take effect first.
+    /// A fencing token is optional. If a request without one waited while this node was frozen, the
+    /// client's cancellation is queued right behind it. A read-only round trip lets that
+    /// cancellation take effect first.
     pub(super) async fn fence<Q: Request<Coordinator = TransactionCoordinator>>(
         &self,
         id: &TransactionalId,
         request: Q,
+        guard: Guard,
         deadline: Instant,
     ) -> Result<Q::Response, ApiError> {
-        if let Err(error) = self.router.send(id, Describe, deadline).await
+        if guard == Guard::None
+            && let Err(error) = self.router.send(id, Describe, deadline).await
             && error.reason != R::UnknownTransactionalId
         {
             return Err(error);

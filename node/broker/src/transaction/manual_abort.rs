@@ -8,6 +8,7 @@ use super::admin::{coordinators, list_local};
 use crate::Broker;
 use crate::operation::{Call, Operation};
 use ottla_commitlog::ActiveProducer;
+use ottla_coordinator::Guard;
 use ottla_coordinator::transaction::{
     Abort, Describe, Marker, Producer, State, Transaction, TransactionalId,
 };
@@ -101,7 +102,7 @@ pub(super) async fn abort_live(
     id: &TransactionalId,
     deadline: Instant,
 ) -> Result<(), ApiError> {
-    broker.transactions.router.send(id, Abort, deadline).await?;
+    broker.transactions.router.send(id, Abort { guard: Guard::None }, deadline).await?;
     let outcome = broker.transactions.router.send(id, Describe, deadline).await?.state.outcome();
     if outcome.is_some_and(|outcome| outcome.is_commit()) {
         let message = "the transaction was committed before it could be aborted";

@@ -30,6 +30,7 @@ impl Operation for v1::InitProducerIdRequest {
 pub struct InitTransactions {
     pub id: TransactionalId,
     pub init: Init,
+    pub fencing_token: Option<u64>,
     pub routing: Routing,
 }
 
@@ -38,12 +39,11 @@ impl Operation for InitTransactions {
 
     async fn execute(self, call: Call<'_>) -> Result<Producer, ApiError> {
         let Call { broker, context, deadline, .. } = call;
-        let (Self { id, init, routing }, transactions) = (self, &broker.transactions);
-        let needs_fence = routing == Routing::Local && init.expected.is_none();
-        let init =
-            InitRequest { init, connected_at: context.connected_at().filter(|_| needs_fence) };
+        let (Self { id, init, fencing_token, routing }, transactions) =
+            (self, &broker.transactions);
+        let init = InitRequest { init, guard: context.guard(fencing_token) };
         match routing {
-            Routing::Forward => transactions.fence(&id, init, deadline).await,
+            Routing::Forward => transactions.fence(&id, init, init.guard, deadline).await,
             Routing::Local => transactions.router.route(routing, &id, init, deadline).await,
         }
     }
@@ -64,7 +64,7 @@ impl Operation for EndTransaction {
 
     async fn execute(self, call: Call<'_>) -> Result<Producer, ApiError> {
         let (Call { broker, context, deadline, .. }, end) = (call, self.end?);
-        let end = EndRequest { end, connected_at: context.connected_at().filter(|_| !end.bumps) };
+        let end = EndRequest { end, connected_at: context.connected_at };
         broker.transactions.router.route(self.routing, &self.id, end, deadline).await
     }
 }
@@ -106,7 +106,7 @@ pub(crate) async fn add_partitions(
     producer: Producer,
     partitions: BTreeSet<PartitionId>,
 ) -> Result<(), ApiError> {
-    let connected_at = context.connected_at();
+    let connected_at = context.connected_at;
     let request =
         transaction::AddPartitions { producer, partitions, verify_only: false, connected_at };
     broker.transactions.router.route(Routing::Local, id, request, deadline).await.map(drop)

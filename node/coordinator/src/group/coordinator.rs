@@ -8,6 +8,8 @@ use super::consumer::{
 use super::error::CoordinatorError;
 use super::node_members::NodeMembers;
 use super::shard::{Context, GroupShard as Shard};
+use super::subjects;
+use crate::fence::Guard;
 use crate::runtime::{self, Reply, Runtime, WriteBatch};
 use crate::transaction::Marker;
 use ottla_metadata::Metadata;
@@ -21,18 +23,24 @@ use tokio::time::Instant;
 
 type Result<T, E = CoordinatorError> = std::result::Result<T, E>;
 
-/// Offsets that belong to a transaction.
+/// Offsets to commit.
+#[derive(Debug)]
+pub struct OffsetCommit {
+    pub by: CommittedBy,
+    pub commits: Vec<Commit>,
+    pub guard: Guard,
+    /// Kafka clients without membership fence only the commits with the same client id, because
+    /// being fenced costs them their connection. Empty for other clients.
+    pub client_id: String,
+}
+
+/// The transaction that offsets belong to.
 #[derive(Debug)]
 pub struct TransactionalCommit {
-    pub group: GroupId,
-    pub by: CommittedBy,
-    /// The transaction, which its coordinator has confirmed to be open.
+    /// Its coordinator has confirmed that it is open.
     pub transaction: InTransaction,
     /// When that confirmation was requested.
     pub asked_at: Instant,
-    /// When this node accepted the connection, if the producer keeps its epoch.
-    pub connected_at: Option<Instant>,
-    pub commits: Vec<Commit>,
 }
 
 /// The consumer whose offsets a transaction commits.
@@ -99,8 +107,9 @@ impl GroupCoordinator {
     }
 
     /// Joins, stays in or leaves a group. Also returns the milliseconds until the next heartbeat.
-    pub async fn heartbeat(&self, beat: Heartbeat) -> Result<(HeartbeatAnswer, u32)> {
-        self.execute(&beat.group.clone(), move |shard, batch, _| {
+    pub async fn heartbeat(&self, beat: Heartbeat, guard: Guard) -> Result<(HeartbeatAnswer, u32)> {
+        self.execute(&beat.group.clone(), move |shard, batch, id| {
+            shard.admit(&[subjects::member(id, &beat.member)], guard)?;
             let now = shard.now();
             let response = shard.consumer_heartbeat(batch, &beat, now)?;
             shard.current.breaks_silence |= shard.groups.stands_as_silent(&beat);
@@ -114,9 +123,12 @@ impl GroupCoordinator {
         .await
     }
 
-    /// Commits offsets, in either kind of group.
-    pub async fn commit(&self, group: &str, by: CommittedBy, commits: Vec<Commit>) -> Result<()> {
+    /// Commits offsets, in either kind of group. Returns the fencing token for the next commit.
+    pub async fn commit(&self, group: &str, commit: OffsetCommit) -> Result<u64> {
+        let OffsetCommit { by, commits, guard, client_id } = commit;
+        let subjects = subjects::commit(group, &by, &client_id, &commits);
         self.execute(group, move |shard, batch, id| {
+            shard.admit(&subjects, guard)?;
             let by = match by {
                 CommittedBy::Consumer(it @ (Committer::Member(..) | Committer::Producer)) => it,
                 CommittedBy::Consumer(committer) => {
@@ -128,19 +140,21 @@ impl GroupCoordinator {
                 }
             };
             let records = shard.groups.commit(id, &by, commits, shard.now())?;
-            Ok(shard.try_apply(batch, &records)?)
+            shard.try_apply(batch, &records)?;
+            Ok(shard.fence.token())
         })
         .await
     }
 
-    /// Stores offsets that take effect when their transaction commits.
-    pub async fn commit_transactional(&self, commit: TransactionalCommit) -> Result<()> {
-        let TransactionalCommit { group, by, transaction, asked_at, connected_at, commits } =
-            commit;
-        self.execute(&group, move |shard, batch, id| {
-            let checked =
-                shard.connections.check(transaction.producer_id, connected_at, Instant::now());
-            checked.map_err(ApiError::from)?;
+    /// Like [`commit`](Self::commit), but the offsets take effect when their transaction commits.
+    pub async fn commit_transactional(
+        &self,
+        group: &str,
+        OffsetCommit { by, commits, guard, .. }: OffsetCommit,
+        TransactionalCommit { transaction, asked_at }: TransactionalCommit,
+    ) -> Result<u64> {
+        self.execute(group, move |shard, batch, id| {
+            shard.admit(&[subjects::producer_offsets(transaction.producer_id)], guard)?;
             if !shard.ended.none_since(transaction.producer_id, asked_at) {
                 let message = "the transaction may have ended since it was checked; retry";
                 return Err(ApiError::new(R::CoordinatorNotAvailable, message).into());
@@ -155,7 +169,8 @@ impl GroupCoordinator {
             };
             let records =
                 shard.groups.commit_in(transaction, id, &committer, commits, shard.now())?;
-            Ok(shard.try_apply(batch, &records)?)
+            shard.try_apply(batch, &records)?;
+            Ok(shard.fence.token())
         })
         .await
     }
@@ -224,8 +239,9 @@ impl GroupCoordinator {
     }
 
     /// Deletes a group that has no members.
-    pub async fn delete(&self, group: &str) -> Result<()> {
+    pub async fn delete(&self, group: &str, guard: Guard) -> Result<()> {
         self.execute(group, move |shard, batch, id| {
+            shard.admit(&[subjects::group(id)], guard)?;
             shard.check_not_classic(id)?;
             let records = shard.groups.delete(id)?;
             Ok(shard.try_apply(batch, &records)?)
@@ -273,18 +289,17 @@ impl GroupCoordinator {
         read.await
     }
 
-    /// Joins a classic group, and waits for its next generation. `connected_at` is when this node
-    /// accepted the member's connection.
+    /// Joins a classic group, and waits for its next generation.
     pub async fn classic_join(
         &self,
         group: &str,
         join: classic::Join,
-        connected_at: Option<Instant>,
+        guard: Guard,
     ) -> Result<classic::Joined> {
         self.call(group, move |shard, batch, id, reply| {
-            match shard.check_static_join(id, &join, connected_at) {
+            match shard.admit(subjects::join(id, &join).as_slice(), guard) {
                 Ok(()) => shard.classic_join(batch, id, join, reply),
-                Err(stale) => batch.respond(reply, Err(ApiError::from(stale).into())),
+                Err(stale) => batch.respond(reply, Err(stale.into())),
             }
         })
         .await

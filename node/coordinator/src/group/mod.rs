@@ -11,6 +11,7 @@ mod error;
 mod mixed;
 mod node_members;
 mod shard;
+mod subjects;
 
-pub use coordinator::{CommittedBy, GroupCoordinator, TransactionalCommit};
+pub use coordinator::{CommittedBy, GroupCoordinator, OffsetCommit, TransactionalCommit};
 pub use error::CoordinatorError;

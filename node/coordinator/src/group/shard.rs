@@ -15,7 +15,8 @@ use super::consumer::{GroupError, GroupId, GroupOptions, Groups, InTransaction, 
 use super::ended::Ended;
 use super::error::CoordinatorError;
 use super::node_members::{NodeMembers, ShardMembers};
-use crate::connection_fence::ConnectionFence;
+use super::subjects;
+use crate::fence::{Fence, Guard, Subject};
 use crate::records::{EncodedRecord, UnreadableRecord};
 use crate::runtime::{LeaderLog, Mailbox, Reload, Reply, Shard, WriteBatch, encoded_size};
 use crate::transaction::Marker;
@@ -55,7 +56,7 @@ pub(super) struct GroupShard {
     pub(super) groups: Groups,
     pub(super) classic: ClassicGroups<Waiter>,
     pub(super) ended: Ended,
-    pub(super) connections: ConnectionFence,
+    pub(super) fence: Fence,
     pub(super) members: ShardMembers,
     pub(super) images: watch::Receiver<Arc<Image>>,
     metadata: Metadata,
@@ -111,7 +112,7 @@ impl Shard for GroupShard {
     fn start(
         context: &Context,
         (mut groups, mut classic): Self::Loading,
-        _: &LeaderLog,
+        partition: &LeaderLog,
         _: Offset,
         _: &mut WriteBatch,
     ) -> Self {
@@ -125,7 +126,7 @@ impl Shard for GroupShard {
             groups,
             classic,
             ended: Ended::since(Instant::now()),
-            connections: ConnectionFence::since(Instant::now()),
+            fence: partition.fence(),
             members: context.members.register(),
             images,
             metadata: context.metadata.clone(),
@@ -249,6 +250,11 @@ impl GroupShard {
         self.apply(batch, &records);
     }
 
+    /// Rejects a request that may be late, or else fences the earlier ones about its subjects.
+    pub(super) fn admit(&mut self, subjects: &[Subject], guard: Guard) -> Result<(), ApiError> {
+        Ok(self.fence.admit(subjects, guard, Instant::now())?)
+    }
+
     /// Sends a result with the batch. A rejection needs a confirmation of leadership.
     pub(super) fn respond<T: Send + 'static>(
         &mut self,
@@ -270,6 +276,12 @@ impl GroupShard {
         batch.check_capacity()?;
         let Marker { producer, epoch, coordinator_epoch, commit } = marker;
         self.ended.note(producer.id, Instant::now());
+        // A client may abort instead of retrying its commit. If it keeps its epoch, that commit
+        // would pass for one of the next transaction.
+        if !commit && producer.epoch == epoch {
+            let subject = subjects::producer_offsets(producer.id);
+            self.fence.record(&[subject], Guard::None, Instant::now());
+        }
         let transaction = InTransaction { producer_id: producer.id, epoch, coordinator_epoch };
         for records in self.groups.end_transaction(transaction, commit, self.now()) {
             batch.check_capacity()?;

@@ -1,14 +1,16 @@
 //! Reads and writes a partition of a coordinator's topic during one leader epoch.
 
 use super::writer::{Confirmation, PartitionWriter};
+use crate::fence::Fence;
 use crate::records::{EncodedRecord, UnreadableRecord};
 use bytes::Bytes;
 use ottla_commitlog::format::{self, BatchOptions, FormatError, NewRecord, ValidBatch};
 use ottla_proto::v1::ErrorReason as R;
-use ottla_proto::{ApiError, LeaderEpoch, Offset, PartitionId, STANDARD_BATCH_BYTES};
+use ottla_proto::{ApiError, LeaderEpoch, Offset, PartitionId, RequestId, STANDARD_BATCH_BYTES};
 use ottla_replication::{LocalPartition, ReplicaStatus};
 use std::sync::Arc;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 /// A partition that this node leads.
 pub(crate) struct LeaderLog {
@@ -16,9 +18,16 @@ pub(crate) struct LeaderLog {
     pub(crate) topic: &'static str,
     pub(crate) id: PartitionId,
     pub(crate) epoch: LeaderEpoch,
+    /// When loading started, unless this is the partition's first coordinator.
+    pub(super) took_over_at: Option<Instant>,
 }
 
 impl LeaderLog {
+    /// Returns a fence against the requests that were sent before this coordinator took over.
+    pub(crate) fn fence(&self) -> Fence {
+        Fence::new(self.took_over_at, RequestId::random().0.as_u64_pair().1)
+    }
+
     /// Replays the log up to its current end. Waits until all of it is committed: an uncommitted
     /// record may still commit, and must not be missed.
     ///

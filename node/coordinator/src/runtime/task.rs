@@ -13,7 +13,7 @@ use ottla_replication::LocalPartition;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 /// Backoff after a partition failed to load, or a write failed.
 const RETRY_BACKOFF: Duration = Duration::from_millis(100);
@@ -31,14 +31,16 @@ pub(super) async fn run<S: Shard>(
 ) {
     let mut mailbox =
         Mailbox { queue, received: Vec::new(), limit: S::BATCH_REQUESTS, is_closed: false };
-    let mut backoff = RETRY_BACKOFF;
+    let (mut backoff, mut has_served) = (RETRY_BACKOFF, false);
     while !mailbox.is_closed
         && let Some(mut replica) = writer.watch()
     {
         let Some(epoch) = until_leader(&*writer, &mut replica, &mut mailbox).await else {
             return;
         };
-        let log = LeaderLog { writer: Arc::clone(&writer), topic: S::TOPIC, id, epoch };
+        let took_over_at = (has_served || epoch > LeaderEpoch(0)).then(Instant::now);
+        let log =
+            LeaderLog { writer: Arc::clone(&writer), topic: S::TOPIC, id, epoch, took_over_at };
         let mut state = S::loading(&context);
         let loaded = log.read(&mut replica, |key, value| S::replay(&mut state, key, value)).await;
         let status = log.status(&replica);
@@ -59,6 +61,7 @@ pub(super) async fn run<S: Shard>(
         }
         backoff = RETRY_BACKOFF;
         let Some(status) = status else { continue };
+        has_served = true;
         let mut batch = WriteBatch::new(S::SPLIT_BYTES);
         let mut shard = S::start(&context, state, &log, status.log_end, &mut batch);
         let mut pipeline = Pipeline::new(log, S::PIPELINE_DEPTH, Arc::clone(&failures));

@@ -1,7 +1,7 @@
 //! The requests about a share group, and their responses.
 //!
 //! An administrative change with a `fencing_token` is checked by the group's
-//! [`Fence`](super::Fence).
+//! [fence](crate::fence).
 
 use super::core::{AcquiredRecord, LeaseId, LetterRef, Member, Selection, Verdict, records};
 use crate::group::consumer::MemberId;

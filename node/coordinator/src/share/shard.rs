@@ -18,10 +18,11 @@ mod routing;
 mod topics;
 
 use super::clock::Clock;
-use super::core::{AcquiredRecord, Fence, Millis, Queue, Record, ShareRecord, Verdict};
+use super::core::{AcquiredRecord, Millis, Queue, Record, ShareRecord, Verdict};
 use super::jobs::{DeadLetterOutcome, JobLog, Read, ReadFrom};
 use super::notices::{Board, Notice};
 use super::state::{Entry, State};
+use crate::fence::Fence;
 use crate::group::consumer::{GroupId, MemberId};
 use crate::records::UnreadableRecord;
 use crate::runtime::{LeaderLog, Mailbox, Reload, Shard, WriteBatch};
@@ -30,7 +31,7 @@ use futures::future::OptionFuture;
 use linger::Linger;
 use ottla_metadata::Metadata;
 use ottla_metadata::image::Image;
-use ottla_proto::{ApiError, Offset, PartitionId, RequestId, SHARES_TOPIC};
+use ottla_proto::{ApiError, Offset, PartitionId, SHARES_TOPIC};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -147,7 +148,6 @@ impl Shard for ShareShard {
         sessions.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut images = context.images.clone();
         images.mark_changed();
-        let (_, random) = RequestId::random().0.as_u64_pair();
         let (report_undelivered, undelivered) = mpsc::unbounded_channel();
         let groups = state.resume(clock.now());
         let mut shard = Self {
@@ -169,7 +169,7 @@ impl Shard for ShareShard {
             letters: JoinSet::new(),
             writing: HashSet::new(),
             linger: Linger::default(),
-            fence: Fence::new(random),
+            fence: partition.fence(),
 
             undelivered,
             report_undelivered,

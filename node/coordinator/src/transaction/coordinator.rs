@@ -5,6 +5,7 @@ use super::core::{
 };
 use super::markers::MarkerWriter;
 use super::open::Open;
+use super::requests::Guarded;
 use super::shard::{Attempt, Context, Handler, TransactionShard};
 use crate::runtime::Runtime;
 use futures::future::BoxFuture;
@@ -87,7 +88,7 @@ impl TransactionCoordinator {
     }
 
     /// Executes a request, and repeats it with a new producer id if it needs one.
-    pub(super) async fn call<Q: Clone + Send + 'static, T: Send + 'static>(
+    pub(super) async fn call<Q: Guarded + Clone + Send + 'static, T: Send + 'static>(
         &self,
         id: &TransactionalId,
         deadline: Instant,

@@ -1,6 +1,7 @@
 //! The requests about a transactional id.
 
 use super::core::{End, Init, Producer};
+use crate::fence::Guard;
 use ottla_proto::{LeaderEpoch, PartitionId};
 use std::collections::BTreeSet;
 use tokio::time::Instant;
@@ -9,8 +10,7 @@ use tokio::time::Instant;
 #[derive(Clone, Copy, Debug)]
 pub struct InitRequest {
     pub init: Init,
-    /// When this node accepted the connection, if the request has no epoch and was not forwarded.
-    pub connected_at: Option<Instant>,
+    pub guard: Guard,
 }
 
 /// Adds partitions to the producer's transaction. The first ones start it.
@@ -20,7 +20,7 @@ pub struct AddPartitions {
     pub partitions: BTreeSet<PartitionId>,
     /// Only checks that they were added before.
     pub verify_only: bool,
-    /// When this node accepted the connection, if the producer keeps its epoch.
+    /// When this node accepted the connection, if a Kafka client sent the request.
     pub connected_at: Option<Instant>,
 }
 
@@ -28,7 +28,7 @@ pub struct AddPartitions {
 #[derive(Clone, Copy, Debug)]
 pub struct EndRequest {
     pub end: End,
-    /// When this node accepted the connection, if the producer keeps its epoch.
+    /// When this node accepted the connection, if a Kafka client sent the request.
     pub connected_at: Option<Instant>,
 }
 
@@ -42,8 +42,47 @@ pub struct Added {
 
 /// Aborts the open transaction on behalf of an operator.
 #[derive(Clone, Copy, Debug)]
-pub struct Abort;
+pub struct Abort {
+    pub guard: Guard,
+}
 
 /// Returns the current or last transaction.
 #[derive(Clone, Copy, Debug)]
 pub struct Describe;
+
+/// A request's part in the [fence](crate::fence) of its transactional id.
+pub(super) trait Guarded {
+    /// Returns `None` if the request bypasses the fence: it only reads, or its epoch belongs to one
+    /// transaction.
+    fn guard(&self) -> Option<Guard>;
+}
+
+impl Guarded for InitRequest {
+    fn guard(&self) -> Option<Guard> {
+        Some(self.guard)
+    }
+}
+
+impl Guarded for AddPartitions {
+    fn guard(&self) -> Option<Guard> {
+        self.connected_at.map(Guard::Connection)
+    }
+}
+
+impl Guarded for EndRequest {
+    fn guard(&self) -> Option<Guard> {
+        self.connected_at.map(Guard::Connection)
+    }
+}
+
+impl Guarded for Abort {
+    fn guard(&self) -> Option<Guard> {
+        Some(self.guard)
+    }
+}
+
+impl Guarded for Describe {
+    fn guard(&self) -> Option<Guard> {
+        None
+    }
+}

@@ -10,8 +10,8 @@ use super::core::{
 };
 use super::markers::{MarkerTasks, MarkerWriter};
 use super::open::{Open, ShardOpen};
-use super::requests::{Abort, AddPartitions, Added, Describe, EndRequest, InitRequest};
-use crate::connection_fence::ConnectionFence;
+use super::requests::{Abort, AddPartitions, Added, Describe, EndRequest, Guarded, InitRequest};
+use crate::fence::{Fence, Subject};
 use crate::records::UnreadableRecord;
 use crate::runtime::{Envelope, LeaderLog, Mailbox, Reload, Reply, Shard, WriteBatch};
 use futures::FutureExt as _;
@@ -63,7 +63,7 @@ pub(super) struct TransactionShard {
     images: watch::Receiver<Arc<Image>>,
     /// The losses that the open transactions were last checked against.
     losses: Losses,
-    connections: ConnectionFence,
+    fence: Fence,
     markers: MarkerTasks,
     /// Outcomes in the current batch. Their markers are written once it commits.
     prepared: Vec<(TransactionalId, Prepared)>,
@@ -136,7 +136,7 @@ impl Shard for TransactionShard {
             transactions,
             images: context.images.clone(),
             losses: Losses::default(),
-            connections: ConnectionFence::since(Instant::now()),
+            fence: partition.fence(),
             markers,
             prepared: Vec::new(),
             expiry,
@@ -229,7 +229,7 @@ impl TransactionShard {
     }
 
     /// Executes a request, or defers it until the previous transaction is complete.
-    pub(super) fn attempt<Q: Send + 'static, T: Send + 'static>(
+    pub(super) fn attempt<Q: Guarded + Send + 'static, T: Send + 'static>(
         &mut self,
         batch: &mut WriteBatch,
         attempt: Attempt<Q>,
@@ -237,7 +237,16 @@ impl TransactionShard {
         reply: Reply<Result<T>>,
     ) {
         let Some(reply) = admit(batch, reply) else { return };
-        match handler(self, batch, &attempt) {
+        let (subject, guard) = ([Subject::of(&attempt.id)], attempt.request.guard());
+        if let Some(Err(stale)) = guard.map(|guard| self.fence.check(&subject, guard)) {
+            return batch.respond(reply, Err(stale.into()));
+        }
+        let result = handler(self, batch, &attempt);
+        // A fenced producer must not cost its successor the connection.
+        if let Some(guard) = guard.filter(|_| result.is_ok()) {
+            self.fence.record(&subject, guard, Instant::now());
+        }
+        match result {
             Err(TransactionError::Concurrent) => {
                 let attempt = Attempt { waited: true, ..attempt };
                 self.deferred.push(Envelope::new(reply, move |shard: &mut Self, batch, reply| {
@@ -253,21 +262,12 @@ impl TransactionShard {
         batch: &mut WriteBatch,
         attempt: &Attempt<InitRequest>,
     ) -> Result<Producer> {
-        let (InitRequest { init, connected_at }, now) = (attempt.request, Instant::now());
+        let init = attempt.request.init;
         let (result, record) =
             match self.transactions.init(&attempt.id, init, attempt.fresh_id, self.now_ms())? {
                 Initialized::As(producer, record) => (Ok(producer), record),
                 Initialized::After(aborted) => (Err(TransactionError::Concurrent), Some(aborted)),
             };
-        // A retry can overtake its first attempt, for example while both wait for a producer id.
-        if let Some(connection) = connected_at {
-            if let Some(current) = self.transactions.get(&attempt.id) {
-                self.connections.check_takeover(current.producer.id, connection, now)?;
-            }
-            if let Ok(producer) = result {
-                self.connections.record_start(producer.id, connection, now);
-            }
-        }
         self.apply(batch, record);
         result
     }
@@ -277,12 +277,11 @@ impl TransactionShard {
         batch: &mut WriteBatch,
         add: &Attempt<AddPartitions>,
     ) -> Result<Added> {
-        let AddPartitions { producer, ref partitions, verify_only, connected_at } = add.request;
+        let AddPartitions { producer, ref partitions, verify_only, .. } = add.request;
         if verify_only {
             partitions.iter().try_for_each(|id| self.transactions.check(&add.id, producer, *id))?;
         } else {
             let record = self.transactions.add(&add.id, producer, partitions, self.now_ms())?;
-            self.connections.check(producer.id, connected_at, Instant::now())?;
             self.apply(batch, record);
         }
         Ok(Added { waited: add.waited, coordinator_epoch: self.epoch })
@@ -293,10 +292,9 @@ impl TransactionShard {
         batch: &mut WriteBatch,
         attempt: &Attempt<EndRequest>,
     ) -> Result<Producer> {
-        let EndRequest { end, connected_at } = attempt.request;
+        let end = attempt.request.end;
         let (producer, record) =
             self.transactions.end(&attempt.id, end, attempt.fresh_id, self.now_ms())?;
-        self.connections.check(end.producer.id, connected_at, Instant::now())?;
         if record.is_some() && self.paused_until.is_some() {
             return Err(TransactionError::Concurrent);
         }

@@ -6,6 +6,7 @@ use super::core::{End, Init, Producer, Transaction};
 use super::markers::Marker;
 use super::requests::{Abort, AddPartitions, Added, Describe, EndRequest, InitRequest};
 use super::shard::TransactionShard as Shard;
+use crate::fence::Guard;
 use crate::records::{UnreadableRecord, lists, partitions};
 use crate::request::{Coordinator, Request, answered_by, executed_by, malformed};
 use ottla_proto::internal::v1 as wire;
@@ -29,12 +30,13 @@ impl Coordinator for TransactionCoordinator {
     ) -> Result<Self::WireResponse> {
         let id = &request.transactional_id.into();
         let kind = request.request.ok_or_else(|| malformed(UnreadableRecord::Unknown))?;
+        let guard = Guard::from_token(request.fencing_token);
         let verify_only = matches!(kind, Kind::Check(_));
         let answer = match kind {
             Kind::Init(wire::InitTransactions { timeout_ms, expected }) => {
                 let expected = expected.map(|expected| read_producer(Some(expected)));
                 let init = Init { timeout_ms, expected: expected.transpose().map_err(malformed)? };
-                let init = InitRequest { init, connected_at: None };
+                let init = InitRequest { init, guard };
                 Some(Answer::Producer(producer(init.execute(self, id, deadline).await?)))
             }
             Kind::Add(add) | Kind::Check(add) => {
@@ -51,7 +53,7 @@ impl Coordinator for TransactionCoordinator {
                 let end = EndRequest { end, connected_at: None };
                 Some(Answer::Producer(producer(end.execute(self, id, deadline).await?)))
             }
-            Kind::Abort(_) => Abort.execute(self, id, deadline).await.map(|()| None)?,
+            Kind::Abort(_) => Abort { guard }.execute(self, id, deadline).await.map(|()| None)?,
             Kind::Describe(_) => {
                 Some(Answer::Transaction(value(&Describe.execute(self, id, deadline).await?)))
             }
@@ -61,7 +63,11 @@ impl Coordinator for TransactionCoordinator {
 }
 
 fn request(id: &str, kind: Kind) -> wire::CoordinateRequest {
-    wire::CoordinateRequest { transactional_id: id.to_owned(), request: Some(kind) }
+    wire::CoordinateRequest {
+        transactional_id: id.to_owned(),
+        request: Some(kind),
+        fencing_token: None,
+    }
 }
 
 impl Request for InitRequest {
@@ -69,7 +75,8 @@ impl Request for InitRequest {
 
     fn encode(self, id: &str, _: Instant) -> wire::CoordinateRequest {
         let (timeout_ms, expected) = (self.init.timeout_ms, self.init.expected.map(producer));
-        request(id, Kind::Init(wire::InitTransactions { timeout_ms, expected }))
+        let kind = Kind::Init(wire::InitTransactions { timeout_ms, expected });
+        wire::CoordinateRequest { fencing_token: self.guard.token(), ..request(id, kind) }
     }
 
     answered_by!(Some(Answer::Producer(it)) => read_producer(Some(it)).map_err(malformed));
@@ -105,7 +112,8 @@ impl Request for Abort {
     executed_by!(TransactionCoordinator::call(Shard::abort) -> ());
 
     fn encode(self, id: &str, _: Instant) -> wire::CoordinateRequest {
-        request(id, Kind::Abort(wire::AbortTransaction {}))
+        let kind = Kind::Abort(wire::AbortTransaction {});
+        wire::CoordinateRequest { fencing_token: self.guard.token(), ..request(id, kind) }
     }
 
     answered_by!(None => Ok(()));

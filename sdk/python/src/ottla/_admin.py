@@ -56,23 +56,6 @@ class Admin:
         request.request_id = os.urandom(16)
         return await self.cluster.call(request, kind, final=["UNKNOWN_TOPIC"])
 
-    async def _change_queue(self, request: Any, kind: type[M]) -> M:
-        """The fencing token keeps an abandoned attempt from taking effect after its retry."""
-        request.fencing_token, in_doubt = 0, False
-        deadline = monotonic() + self.cluster.timeout
-        while True:
-            try:
-                return await self.cluster.call(
-                    request, kind, deadline=deadline, final=["INVALID_UPDATE_VERSION"]
-                )
-            except OttlaError as error:
-                in_doubt = error.indefinite = (
-                    in_doubt or error.indefinite and request.fencing_token != 0
-                )
-                if "fencing_token" not in error.metadata:
-                    raise
-                request.fencing_token = int(error.metadata["fencing_token"])
-
     async def create_topic(
         self,
         name: str,
@@ -153,7 +136,7 @@ class Admin:
             fields["overflow"] = OVERFLOW[options["overflow"]]
         for topic in topics:
             await self.describe_topic(topic)
-        await self._change_queue(
+        await self.cluster.call_fenced(
             shares.AlterShareGroupRequest(group=name, topics=topics, options=fields),
             shares.AlterShareGroupResponse,
         )
@@ -163,7 +146,7 @@ class Admin:
     ) -> None:
         """Makes the records that match any filter jobs of the queue, which is created if necessary."""
         await self.describe_topic(topic)
-        await self._change_queue(
+        await self.cluster.call_fenced(
             shares.BindShareGroupRequest(
                 group=name, topic=topic, add=encode_filters(filters), replace=replace
             ),
@@ -172,7 +155,7 @@ class Admin:
 
     async def unbind_queue(self, name: str, topic: str, *filters: Filter) -> None:
         """Removes these filters, or all. Jobs that were already written stay."""
-        await self._change_queue(
+        await self.cluster.call_fenced(
             shares.BindShareGroupRequest(
                 group=name, topic=topic, remove=encode_filters(filters), replace=not filters
             ),
@@ -198,7 +181,7 @@ class Admin:
             headers=None if headers is None else "\n".join(lines),
             max_concurrency=max_concurrency,
         )
-        await self._change_queue(
+        await self.cluster.call_fenced(
             shares.AlterPushRequest(group=name, push=None if url is None else push),
             shares.AlterPushResponse,
         )
@@ -246,12 +229,12 @@ class Admin:
     async def purge_queue(self, name: str, topic: str) -> int:
         """Cancels the queue's jobs from a topic, except leased ones. Returns their number."""
         request = shares.CancelJobsRequest(group=name, topic=topic, request_id=secrets.randbits(64))
-        return (await self._change_queue(request, shares.CancelJobsResponse)).cancelled
+        return (await self.cluster.call_fenced(request, shares.CancelJobsResponse)).cancelled
 
     async def delete_queue(self, name: str) -> None:
         """Deletes a queue that has no workers. Its topics stay."""
         try:
-            await self._change_queue(
+            await self.cluster.call_fenced(
                 shares.DeleteShareGroupRequest(group=name), shares.DeleteShareGroupResponse
             )
         except NotFoundError as error:

@@ -9,7 +9,7 @@ import random
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 from google.protobuf.message import Message
 
@@ -170,6 +170,32 @@ class Cluster:
             raise DeadlineExceededError(
                 message, retriable=True, indefinite=in_doubt or bool(address)
             ) from last
+
+    async def call_fenced(
+        self,
+        request: Any,
+        kind: type[M],
+        route: Route | None = None,
+        *,
+        token: int | None = None,
+        deadline: float | None = None,
+        final: Collection[str] = (),
+    ) -> M:
+        """The fencing token keeps an abandoned attempt from taking effect after its retry.
+
+        Without `token`, the first attempt only fetches one, so it cannot have taken effect.
+        """
+        request.fencing_token, in_doubt = token or 0, False
+        deadline = deadline or monotonic() + self.timeout
+        final = [*final, "INVALID_UPDATE_VERSION"]
+        while True:
+            try:
+                return await self.call(request, kind, route, deadline=deadline, final=final)
+            except OttlaError as error:
+                in_doubt = error.indefinite = in_doubt or error.indefinite and token is not None
+                if "fencing_token" not in error.metadata:
+                    raise
+                token = request.fencing_token = int(error.metadata["fencing_token"])
 
     async def send_routed(
         self, address: str, request: Message, kind: type[M], route: Route, deadline: float

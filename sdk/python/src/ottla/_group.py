@@ -50,6 +50,8 @@ class Group:
         self._route = cluster.coordinator(join.group)
         self._wake = asyncio.Event()
         self._lease_ms = math.inf
+        # From the last commit. It saves the next one a round trip.
+        self._commit_token = 0
 
     def changed(self) -> None:
         """Must follow each event of `state`."""
@@ -128,10 +130,9 @@ class Group:
             request.owned.CopyFrom(wire.OwnedPartitions(topics=_encode(heartbeat.owned)))
         if heartbeat.is_leaving:
             setattr(request, "pause" if join.instance_id else "leave", True)
-        address, deadline = await self._route(since), monotonic() + self._cluster.timeout
-        response = await self._cluster.send_routed(
-            address, request, wire.HeartbeatResponse, self._route, deadline
-        )
+        elif not heartbeat.epoch:
+            request.fencing_token = 0
+        response = await self._attempt(request, await self._route(since))
         assigned = {
             Partition(it.topic, it.topic_id, number)
             for it in response.assignment.topics
@@ -145,6 +146,21 @@ class Group:
             response.session_timeout_ms,
             assigned if response.HasField("assignment") else None,
         )
+
+    async def _attempt(
+        self, request: wire.HeartbeatRequest, address: str
+    ) -> wire.HeartbeatResponse:
+        """Repeats a heartbeat only for a fencing token, because a retry has other contents."""
+        deadline = monotonic() + self._cluster.timeout
+        while True:
+            try:
+                return await self._cluster.send_routed(
+                    address, request, wire.HeartbeatResponse, self._route, deadline
+                )
+            except OttlaError as error:
+                if "fencing_token" not in error.metadata:
+                    raise
+                request.fencing_token = int(error.metadata["fencing_token"])
 
     async def committed(self, partition: Partition) -> wire.FetchOffsetsResponse:
         """Waits until no open transaction can change the offset."""
@@ -179,13 +195,15 @@ class Group:
                     topic=it.topic, topic_id=it.topic_id, partition=it.number, offset=offsets[it]
                 )
             try:
-                await self._cluster.call(
+                response = await self._cluster.call_fenced(
                     request,
                     wire.CommitOffsetsResponse,
                     self._route,
+                    token=self._commit_token,
                     deadline=deadline,
                     final=["UNKNOWN_PARTITION"],
                 )
+                self._commit_token = response.fencing_token
                 del left[:MAX_OFFSETS_PER_COMMIT]
             except OttlaError as error:
                 if error.reason == "UNKNOWN_PARTITION":

@@ -28,7 +28,7 @@ class Transactions:
         request = wire.InitTransactionsRequest(
             transactional_id=self._id, timeout_ms=timeout_ms, expected=self._identity
         )
-        response = await self._producer.cluster.call(request, wire.InitTransactionsResponse)
+        response = await self._producer.cluster.call_fenced(request, wire.InitTransactionsResponse)
         self._identity, self._is_settled = response.producer, True
         return response.producer
 

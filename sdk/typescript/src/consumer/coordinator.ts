@@ -47,6 +47,8 @@ export class Coordinator {
   readonly #route: Route;
   #sequence = 0n;
   #failedAt = 0;
+  /** From the last commit. It saves the next one a round trip. */
+  #commitToken = 0n;
 
   constructor(
     private readonly cluster: Cluster,
@@ -55,10 +57,11 @@ export class Coordinator {
     this.#route = cluster.coordinator(settings.group);
   }
 
-  /** Does not retry, because a retry has other contents. */
+  /** Repeats a heartbeat only for a fencing token, because a retry has other contents. */
   async heartbeat(
     heartbeat: Heartbeat<PartitionKey>,
     signal: AbortSignal,
+    fencingToken = heartbeat.epoch || heartbeat.isLeaving ? undefined : 0n,
   ): Promise<HeartbeatResponse> {
     const { group, instanceId, maxPollIntervalMs, sessionTimeoutMs, subscription } = this.settings;
     const { clientId } = this.cluster.transport.settings;
@@ -69,6 +72,7 @@ export class Coordinator {
       memberEpoch: heartbeat.epoch,
       sessionTimeoutMs,
       sequence: ++this.#sequence,
+      fencingToken,
       subscription: heartbeat.hasSubscription ? subscription : undefined,
       owned: heartbeat.owned && { topics: byTopic(heartbeat.owned.map(parseKey)) },
       departure: heartbeat.isLeaving
@@ -79,6 +83,8 @@ export class Coordinator {
       const address = await abortable(this.#route(this.#failedAt), signal);
       return await this.cluster.attempt(address, sent, { route: this.#route, signal });
     } catch (error) {
+      const token = toError(error).metadata.fencing_token;
+      if (token) return this.heartbeat(heartbeat, signal, BigInt(token));
       this.#failedAt = performance.now();
       throw error;
     }
@@ -111,19 +117,19 @@ export class Coordinator {
     while (offsets.length) {
       try {
         const memberEpoch = currentEpoch();
-        const sent = request(GroupService.method.commitOffsets, {
+        const commit = {
           group: this.settings.group,
           memberId: memberEpoch === undefined ? undefined : this.#memberId,
           memberEpoch,
           offsets: offsets.slice(0, MAX_OFFSETS_PER_COMMIT),
           transaction,
-        });
-        await this.cluster.call(sent, {
-          route: this.#route,
-          deadline,
-          signal,
-          final: "UNKNOWN_PARTITION",
-        });
+        };
+        const response = await this.cluster.callFenced(
+          (fencingToken) => request(GroupService.method.commitOffsets, { ...commit, fencingToken }),
+          { route: this.#route, deadline, signal, final: "UNKNOWN_PARTITION" },
+          this.#commitToken,
+        );
+        this.#commitToken = response.fencingToken;
         offsets = offsets.slice(MAX_OFFSETS_PER_COMMIT);
         indefinite = true;
       } catch (cause) {

@@ -150,12 +150,14 @@ export class TransactionManager {
   /** Initializes the producer if necessary, which aborts an open transaction and fences its writes. */
   async #settle(signal?: AbortSignal): Promise<ProducerIdentity> {
     if (!this.#isSettled) {
-      const sent = request(TransactionService.method.initTransactions, {
-        transactionalId: this.settings.transactionalId,
-        timeoutMs: this.timeoutMs,
-        expected: this.#identity,
-      });
-      this.#identity = (await this.cluster.call(sent, { signal })).producer;
+      const build = (fencingToken: bigint) =>
+        request(TransactionService.method.initTransactions, {
+          transactionalId: this.settings.transactionalId,
+          timeoutMs: this.timeoutMs,
+          expected: this.#identity,
+          fencingToken,
+        });
+      this.#identity = (await this.cluster.callFenced(build, { signal })).producer;
       this.#isSettled = true;
     }
     return this.#identity!;

@@ -200,7 +200,7 @@ impl<T> Group<T> {
     }
 
     /// The member of this instance.
-    pub(super) fn of_instance(&self, instance: &str) -> Option<&String> {
+    fn of_instance(&self, instance: &str) -> Option<&String> {
         let same = |member: &Member<T>| member.value.instance_id.as_deref() == Some(instance);
         self.members.iter().find(|(_, member)| same(member)).map(|(id, _)| id)
     }

@@ -240,12 +240,6 @@ impl<T> ClassicGroups<T> {
         self.groups.get(id).map_or(0, Group::members)
     }
 
-    /// Whether a group has a static member of this name.
-    #[must_use]
-    pub fn has_instance(&self, id: &GroupId, instance: &str) -> bool {
-        self.groups.get(id).is_some_and(|group| group.of_instance(instance).is_some())
-    }
-
     /// Returns what a conversion to the consumer protocol needs, if the group has members.
     #[must_use]
     pub fn snapshot(&self, id: &GroupId) -> Option<Snapshot> {

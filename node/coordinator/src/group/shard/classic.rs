@@ -1,7 +1,6 @@
 //! Handles the requests of classic members, in whichever core has their group.
 
 use super::GroupShard;
-use crate::connection_fence::{StaleConnection, instance_key};
 use crate::group::classic::{
     Answer, Answered, Change, ClassicError, Join, Joined, Leave, Member, Sync, Synced,
 };
@@ -11,7 +10,6 @@ use crate::group::mixed;
 use crate::runtime::WriteBatch;
 use ottla_metadata::records::FeatureLevel;
 use std::sync::Arc;
-use tokio::time::Instant;
 
 type Reply<T> = crate::runtime::Reply<T, CoordinatorError>;
 
@@ -22,26 +20,6 @@ pub(crate) enum Waiter {
 }
 
 impl GroupShard {
-    /// A static member's first join replaces the holder of its instance id. If it was abandoned,
-    /// that holder is its own retry.
-    pub(crate) fn check_static_join(
-        &mut self,
-        id: &GroupId,
-        join: &Join,
-        connected_at: Option<Instant>,
-    ) -> Result<(), StaleConnection> {
-        let instance = join.instance_id.as_deref().filter(|_| join.member.is_empty());
-        let Some((instance, connection)) = instance.zip(connected_at) else { return Ok(()) };
-        let (key, now) = (instance_key(id, instance), Instant::now());
-        let is_held = self.classic.has_instance(id, instance)
-            || self.groups.get(id).is_ok_and(|group| group.instance(instance).is_some());
-        if is_held {
-            return self.connections.check_takeover(key, connection, now);
-        }
-        self.connections.record_start(key, connection, now);
-        Ok(())
-    }
-
     pub(crate) fn classic_join(
         &mut self,
         batch: &mut WriteBatch,

@@ -29,7 +29,6 @@
 pub(super) mod bindings;
 mod death;
 mod dense;
-mod fence;
 mod group;
 mod job;
 mod kept;
@@ -46,7 +45,6 @@ mod timing;
 
 pub use bindings::{MAX_BINDINGS_BYTES, MAX_FILTERS};
 pub use death::Death;
-pub use fence::Fence;
 pub use group::{AcquiredRecord, Group, Member};
 pub use job::read_job;
 pub use kept::{Change, Head, Kept, KeptState, LetterRef, Letters, Remembered, Totals};

@@ -1,6 +1,7 @@
 //! Handles membership and administrative requests.
 
 use super::ShareShard;
+use crate::fence::{Guard, Subject};
 use crate::group::consumer::GroupId;
 use crate::runtime::WriteBatch;
 use crate::share::core::ShareRecord;
@@ -187,13 +188,19 @@ impl ShareShard {
         Ok(())
     }
 
+    /// Admits a change of a group, or of one of its jobs.
     pub(super) fn check_fence(
         &mut self,
         id: &GroupId,
         job: Option<(PartitionId, Offset)>,
         token: Option<u64>,
     ) -> Result<()> {
-        token.map_or(Ok(()), |token| self.fence.admit(id, job, token).map_err(ApiError::fenced))
+        let guard = Guard::from_token(token);
+        let [changed, group] = [job, None].map(|job| Subject::of((id, job)));
+        // A change of the group also fences those of its jobs.
+        self.fence.check(&[changed, group], guard)?;
+        self.fence.record(&[changed], guard, tokio::time::Instant::now());
+        Ok(())
     }
 }
 

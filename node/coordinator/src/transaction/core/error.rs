@@ -1,7 +1,6 @@
 //! Why a request about a transaction is refused.
 
 use super::{Outcome, TransactionalId};
-use crate::connection_fence::StaleConnection;
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason as R;
 
@@ -47,9 +46,6 @@ pub enum TransactionError {
     /// The partition is not part of an open transaction.
     #[error("the partition was not added to an open transaction")]
     NotAdded,
-    /// Retry.
-    #[error(transparent)]
-    StaleConnection(#[from] StaleConnection),
     /// For the coordinator's shell: ask again, with a new producer id.
     #[error("a new producer id is needed")]
     NeedsProducerId,
@@ -67,7 +63,6 @@ impl From<TransactionError> for ApiError {
             E::Fenced => R::ProducerFenced,
             E::TimedOut => R::TransactionTimedOut,
             E::NotOngoing(_) | E::NotAdded => R::InvalidTransactionState,
-            E::StaleConnection(error) => return error.into(),
             // The coordinator retries these itself.
             E::Concurrent | E::NeedsProducerId => R::Internal,
         };

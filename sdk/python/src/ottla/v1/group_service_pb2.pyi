@@ -56,7 +56,7 @@ class Subscription(_message.Message):
     def __init__(self, topics: _Optional[_Iterable[str]] = ..., pattern: _Optional[str] = ...) -> None: ...
 
 class HeartbeatRequest(_message.Message):
-    __slots__ = ("group", "member_id", "member_epoch", "leave", "pause", "instance_id", "rack", "rebalance_timeout_ms", "subscription", "assignor", "owned", "client_id", "sequence", "session_timeout_ms")
+    __slots__ = ("group", "member_id", "member_epoch", "leave", "pause", "instance_id", "rack", "rebalance_timeout_ms", "subscription", "assignor", "owned", "client_id", "sequence", "session_timeout_ms", "fencing_token")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_EPOCH_FIELD_NUMBER: _ClassVar[int]
@@ -71,6 +71,7 @@ class HeartbeatRequest(_message.Message):
     CLIENT_ID_FIELD_NUMBER: _ClassVar[int]
     SEQUENCE_FIELD_NUMBER: _ClassVar[int]
     SESSION_TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     group: str
     member_id: str
     member_epoch: int
@@ -85,7 +86,8 @@ class HeartbeatRequest(_message.Message):
     client_id: str
     sequence: int
     session_timeout_ms: int
-    def __init__(self, group: _Optional[str] = ..., member_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., leave: bool = ..., pause: bool = ..., instance_id: _Optional[str] = ..., rack: _Optional[str] = ..., rebalance_timeout_ms: _Optional[int] = ..., subscription: _Optional[_Union[Subscription, _Mapping]] = ..., assignor: _Optional[str] = ..., owned: _Optional[_Union[OwnedPartitions, _Mapping]] = ..., client_id: _Optional[str] = ..., sequence: _Optional[int] = ..., session_timeout_ms: _Optional[int] = ...) -> None: ...
+    fencing_token: int
+    def __init__(self, group: _Optional[str] = ..., member_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., leave: bool = ..., pause: bool = ..., instance_id: _Optional[str] = ..., rack: _Optional[str] = ..., rebalance_timeout_ms: _Optional[int] = ..., subscription: _Optional[_Union[Subscription, _Mapping]] = ..., assignor: _Optional[str] = ..., owned: _Optional[_Union[OwnedPartitions, _Mapping]] = ..., client_id: _Optional[str] = ..., sequence: _Optional[int] = ..., session_timeout_ms: _Optional[int] = ..., fencing_token: _Optional[int] = ...) -> None: ...
 
 class OwnedPartitions(_message.Message):
     __slots__ = ("topics",)
@@ -124,18 +126,20 @@ class OffsetCommit(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., leader_epoch: _Optional[int] = ..., metadata: _Optional[str] = ..., topic_id: _Optional[bytes] = ...) -> None: ...
 
 class CommitOffsetsRequest(_message.Message):
-    __slots__ = ("group", "member_id", "member_epoch", "offsets", "transaction")
+    __slots__ = ("group", "member_id", "member_epoch", "offsets", "transaction", "fencing_token")
     GROUP_FIELD_NUMBER: _ClassVar[int]
     MEMBER_ID_FIELD_NUMBER: _ClassVar[int]
     MEMBER_EPOCH_FIELD_NUMBER: _ClassVar[int]
     OFFSETS_FIELD_NUMBER: _ClassVar[int]
     TRANSACTION_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     group: str
     member_id: str
     member_epoch: int
     offsets: _containers.RepeatedCompositeFieldContainer[OffsetCommit]
     transaction: TransactionOfProducer
-    def __init__(self, group: _Optional[str] = ..., member_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., offsets: _Optional[_Iterable[_Union[OffsetCommit, _Mapping]]] = ..., transaction: _Optional[_Union[TransactionOfProducer, _Mapping]] = ...) -> None: ...
+    fencing_token: int
+    def __init__(self, group: _Optional[str] = ..., member_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., offsets: _Optional[_Iterable[_Union[OffsetCommit, _Mapping]]] = ..., transaction: _Optional[_Union[TransactionOfProducer, _Mapping]] = ..., fencing_token: _Optional[int] = ...) -> None: ...
 
 class TransactionOfProducer(_message.Message):
     __slots__ = ("transactional_id", "producer_id", "producer_epoch")
@@ -148,10 +152,12 @@ class TransactionOfProducer(_message.Message):
     def __init__(self, transactional_id: _Optional[str] = ..., producer_id: _Optional[int] = ..., producer_epoch: _Optional[int] = ...) -> None: ...
 
 class CommitOffsetsResponse(_message.Message):
-    __slots__ = ("header",)
+    __slots__ = ("header", "fencing_token")
     HEADER_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     header: _types_pb2.ResponseHeader
-    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
+    fencing_token: int
+    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., fencing_token: _Optional[int] = ...) -> None: ...
 
 class FetchOffsetsRequest(_message.Message):
     __slots__ = ("group", "partitions")
@@ -268,10 +274,12 @@ class GroupMember(_message.Message):
     def __init__(self, member_id: _Optional[str] = ..., instance_id: _Optional[str] = ..., rack: _Optional[str] = ..., client_id: _Optional[str] = ..., member_epoch: _Optional[int] = ..., subscription: _Optional[_Union[Subscription, _Mapping]] = ..., assigned: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., revoking: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., target: _Optional[_Iterable[_Union[TopicPartitions, _Mapping]]] = ..., host: _Optional[str] = ..., classic: bool = ...) -> None: ...
 
 class DeleteGroupRequest(_message.Message):
-    __slots__ = ("group",)
+    __slots__ = ("group", "fencing_token")
     GROUP_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     group: str
-    def __init__(self, group: _Optional[str] = ...) -> None: ...
+    fencing_token: int
+    def __init__(self, group: _Optional[str] = ..., fencing_token: _Optional[int] = ...) -> None: ...
 
 class DeleteGroupResponse(_message.Message):
     __slots__ = ("header",)

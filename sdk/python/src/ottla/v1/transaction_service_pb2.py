@@ -15,47 +15,47 @@ _sym_db = _symbol_database.Default()
 from ottla.v1 import types_pb2 as ottla_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"ottla/v1/transaction_service.proto\x12\x08ottla.v1\x1a\x14ottla/v1/types.proto\"?\n\x10ProducerIdentity\x12\x13\n\x0bproducer_id\x18\x01 \x01(\x03\x12\x16\n\x0eproducer_epoch\x18\x02 \x01(\x05\"u\n\x17InitTransactionsRequest\x12\x18\n\x10transactional_id\x18\x01 \x01(\t\x12\x12\n\ntimeout_ms\x18\x02 \x01(\r\x12,\n\x08\x65xpected\x18\x03 \x01(\x0b\x32\x1a.ottla.v1.ProducerIdentity\"r\n\x18InitTransactionsResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12,\n\x08producer\x18\x02 \x01(\x0b\x32\x1a.ottla.v1.ProducerIdentity\"o\n\x15\x45ndTransactionRequest\x12\x18\n\x10transactional_id\x18\x01 \x01(\t\x12,\n\x08producer\x18\x02 \x01(\x0b\x32\x1a.ottla.v1.ProducerIdentity\x12\x0e\n\x06\x63ommit\x18\x03 \x01(\x08\"p\n\x16\x45ndTransactionResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12,\n\x08producer\x18\x02 \x01(\x0b\x32\x1a.ottla.v1.ProducerIdentity\"\x19\n\x17ListTransactionsRequest\"\x9d\x01\n\x18ListTransactionsResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x31\n\x0ctransactions\x18\x02 \x03(\x0b\x32\x1b.ottla.v1.ListedTransaction\x12$\n\x08\x63overage\x18\x03 \x01(\x0b\x32\x12.ottla.v1.Coverage\"\xaa\x01\n\x11ListedTransaction\x12\x18\n\x10transactional_id\x18\x01 \x01(\t\x12,\n\x08producer\x18\x02 \x01(\x0b\x32\x1a.ottla.v1.ProducerIdentity\x12)\n\x05state\x18\x03 \x01(\x0e\x32\x1a.ottla.v1.TransactionState\x12\x15\n\x08since_ms\x18\x04 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_since_ms\"6\n\x1a\x44\x65scribeTransactionRequest\x12\x18\n\x10transactional_id\x18\x01 \x01(\t\"\xd9\x01\n\x1b\x44\x65scribeTransactionResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x30\n\x0btransaction\x18\x02 \x01(\x0b\x32\x1b.ottla.v1.ListedTransaction\x12\x12\n\ntimeout_ms\x18\x03 \x01(\r\x12\x32\n\npartitions\x18\x04 \x03(\x0b\x32\x1e.ottla.v1.TransactionPartition\x12\x16\n\x0e\x63oordinator_id\x18\x05 \x01(\x04\"8\n\x14TransactionPartition\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\r\"3\n\x17\x41\x62ortTransactionRequest\x12\x18\n\x10transactional_id\x18\x01 \x01(\t\"D\n\x18\x41\x62ortTransactionResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\"\'\n\x13PauseCommitsRequest\x12\x10\n\x08pause_ms\x18\x01 \x01(\r\"\x87\x01\n\x14PauseCommitsResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x17\n\x0fpartition_count\x18\x02 \x01(\r\x12,\n\npartitions\x18\x03 \x03(\x0b\x32\x18.ottla.v1.CommitProgress\"O\n\x0e\x43ommitProgress\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\x16\n\x0e\x63ommit_version\x18\x02 \x01(\x04\x12\x12\n\ncompleting\x18\x03 \x01(\x08*\x89\x02\n\x10TransactionState\x12!\n\x1dTRANSACTION_STATE_UNSPECIFIED\x10\x00\x12\x1b\n\x17TRANSACTION_STATE_EMPTY\x10\x01\x12\x1d\n\x19TRANSACTION_STATE_ONGOING\x10\x02\x12$\n TRANSACTION_STATE_PREPARE_COMMIT\x10\x03\x12#\n\x1fTRANSACTION_STATE_PREPARE_ABORT\x10\x04\x12%\n!TRANSACTION_STATE_COMPLETE_COMMIT\x10\x05\x12$\n TRANSACTION_STATE_COMPLETE_ABORT\x10\x06\x32\xad\x04\n\x12TransactionService\x12Y\n\x10InitTransactions\x12!.ottla.v1.InitTransactionsRequest\x1a\".ottla.v1.InitTransactionsResponse\x12S\n\x0e\x45ndTransaction\x12\x1f.ottla.v1.EndTransactionRequest\x1a .ottla.v1.EndTransactionResponse\x12Y\n\x10ListTransactions\x12!.ottla.v1.ListTransactionsRequest\x1a\".ottla.v1.ListTransactionsResponse\x12\x62\n\x13\x44\x65scribeTransaction\x12$.ottla.v1.DescribeTransactionRequest\x1a%.ottla.v1.DescribeTransactionResponse\x12Y\n\x10\x41\x62ortTransaction\x12!.ottla.v1.AbortTransactionRequest\x1a\".ottla.v1.AbortTransactionResponse\x12M\n\x0cPauseCommits\x12\x1d.ottla.v1.PauseCommitsRequest\x1a\x1e.ottla.v1.PauseCommitsResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\"ottla/v1/transaction_service.proto\x12\x08ottla.v1\x1a\x14ottla/v1/types.proto\"?\n\x10ProducerIdentity\x12\x13\n\x0bproducer_id\x18\x01 \x01(\x03\x12\x16\n\x0eproducer_epoch\x18\x02 \x01(\x05\"\xa3\x01\n\x17InitTransactionsRequest\x12\x18\n\x10transactional_id\x18\x01 \x01(\t\x12\x12\n\ntimeout_ms\x18\x02 \x01(\r\x12,\n\x08\x65xpected\x18\x03 \x01(\x0b\x32\x1a.ottla.v1.ProducerIdentity\x12\x1a\n\rfencing_token\x18\x04 \x01(\x06H\x00\x88\x01\x01\x42\x10\n\x0e_fencing_token\"r\n\x18InitTransactionsResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12,\n\x08producer\x18\x02 \x01(\x0b\x32\x1a.ottla.v1.ProducerIdentity\"o\n\x15\x45ndTransactionRequest\x12\x18\n\x10transactional_id\x18\x01 \x01(\t\x12,\n\x08producer\x18\x02 \x01(\x0b\x32\x1a.ottla.v1.ProducerIdentity\x12\x0e\n\x06\x63ommit\x18\x03 \x01(\x08\"p\n\x16\x45ndTransactionResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12,\n\x08producer\x18\x02 \x01(\x0b\x32\x1a.ottla.v1.ProducerIdentity\"\x19\n\x17ListTransactionsRequest\"\x9d\x01\n\x18ListTransactionsResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x31\n\x0ctransactions\x18\x02 \x03(\x0b\x32\x1b.ottla.v1.ListedTransaction\x12$\n\x08\x63overage\x18\x03 \x01(\x0b\x32\x12.ottla.v1.Coverage\"\xaa\x01\n\x11ListedTransaction\x12\x18\n\x10transactional_id\x18\x01 \x01(\t\x12,\n\x08producer\x18\x02 \x01(\x0b\x32\x1a.ottla.v1.ProducerIdentity\x12)\n\x05state\x18\x03 \x01(\x0e\x32\x1a.ottla.v1.TransactionState\x12\x15\n\x08since_ms\x18\x04 \x01(\x04H\x00\x88\x01\x01\x42\x0b\n\t_since_ms\"6\n\x1a\x44\x65scribeTransactionRequest\x12\x18\n\x10transactional_id\x18\x01 \x01(\t\"\xd9\x01\n\x1b\x44\x65scribeTransactionResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x30\n\x0btransaction\x18\x02 \x01(\x0b\x32\x1b.ottla.v1.ListedTransaction\x12\x12\n\ntimeout_ms\x18\x03 \x01(\r\x12\x32\n\npartitions\x18\x04 \x03(\x0b\x32\x1e.ottla.v1.TransactionPartition\x12\x16\n\x0e\x63oordinator_id\x18\x05 \x01(\x04\"8\n\x14TransactionPartition\x12\r\n\x05topic\x18\x01 \x01(\t\x12\x11\n\tpartition\x18\x02 \x01(\r\"a\n\x17\x41\x62ortTransactionRequest\x12\x18\n\x10transactional_id\x18\x01 \x01(\t\x12\x1a\n\rfencing_token\x18\x02 \x01(\x06H\x00\x88\x01\x01\x42\x10\n\x0e_fencing_token\"D\n\x18\x41\x62ortTransactionResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\"\'\n\x13PauseCommitsRequest\x12\x10\n\x08pause_ms\x18\x01 \x01(\r\"\x87\x01\n\x14PauseCommitsResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x17\n\x0fpartition_count\x18\x02 \x01(\r\x12,\n\npartitions\x18\x03 \x03(\x0b\x32\x18.ottla.v1.CommitProgress\"O\n\x0e\x43ommitProgress\x12\x11\n\tpartition\x18\x01 \x01(\r\x12\x16\n\x0e\x63ommit_version\x18\x02 \x01(\x04\x12\x12\n\ncompleting\x18\x03 \x01(\x08*\x89\x02\n\x10TransactionState\x12!\n\x1dTRANSACTION_STATE_UNSPECIFIED\x10\x00\x12\x1b\n\x17TRANSACTION_STATE_EMPTY\x10\x01\x12\x1d\n\x19TRANSACTION_STATE_ONGOING\x10\x02\x12$\n TRANSACTION_STATE_PREPARE_COMMIT\x10\x03\x12#\n\x1fTRANSACTION_STATE_PREPARE_ABORT\x10\x04\x12%\n!TRANSACTION_STATE_COMPLETE_COMMIT\x10\x05\x12$\n TRANSACTION_STATE_COMPLETE_ABORT\x10\x06\x32\xad\x04\n\x12TransactionService\x12Y\n\x10InitTransactions\x12!.ottla.v1.InitTransactionsRequest\x1a\".ottla.v1.InitTransactionsResponse\x12S\n\x0e\x45ndTransaction\x12\x1f.ottla.v1.EndTransactionRequest\x1a .ottla.v1.EndTransactionResponse\x12Y\n\x10ListTransactions\x12!.ottla.v1.ListTransactionsRequest\x1a\".ottla.v1.ListTransactionsResponse\x12\x62\n\x13\x44\x65scribeTransaction\x12$.ottla.v1.DescribeTransactionRequest\x1a%.ottla.v1.DescribeTransactionResponse\x12Y\n\x10\x41\x62ortTransaction\x12!.ottla.v1.AbortTransactionRequest\x1a\".ottla.v1.AbortTransactionResponse\x12M\n\x0cPauseCommits\x12\x1d.ottla.v1.PauseCommitsRequest\x1a\x1e.ottla.v1.PauseCommitsResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'ottla.v1.transaction_service_pb2', _globals)
 if _descriptor._USE_C_DESCRIPTORS == False:
   DESCRIPTOR._options = None
-  _globals['_TRANSACTIONSTATE']._serialized_start=1675
-  _globals['_TRANSACTIONSTATE']._serialized_end=1940
+  _globals['_TRANSACTIONSTATE']._serialized_start=1768
+  _globals['_TRANSACTIONSTATE']._serialized_end=2033
   _globals['_PRODUCERIDENTITY']._serialized_start=70
   _globals['_PRODUCERIDENTITY']._serialized_end=133
-  _globals['_INITTRANSACTIONSREQUEST']._serialized_start=135
-  _globals['_INITTRANSACTIONSREQUEST']._serialized_end=252
-  _globals['_INITTRANSACTIONSRESPONSE']._serialized_start=254
-  _globals['_INITTRANSACTIONSRESPONSE']._serialized_end=368
-  _globals['_ENDTRANSACTIONREQUEST']._serialized_start=370
-  _globals['_ENDTRANSACTIONREQUEST']._serialized_end=481
-  _globals['_ENDTRANSACTIONRESPONSE']._serialized_start=483
-  _globals['_ENDTRANSACTIONRESPONSE']._serialized_end=595
-  _globals['_LISTTRANSACTIONSREQUEST']._serialized_start=597
-  _globals['_LISTTRANSACTIONSREQUEST']._serialized_end=622
-  _globals['_LISTTRANSACTIONSRESPONSE']._serialized_start=625
-  _globals['_LISTTRANSACTIONSRESPONSE']._serialized_end=782
-  _globals['_LISTEDTRANSACTION']._serialized_start=785
-  _globals['_LISTEDTRANSACTION']._serialized_end=955
-  _globals['_DESCRIBETRANSACTIONREQUEST']._serialized_start=957
-  _globals['_DESCRIBETRANSACTIONREQUEST']._serialized_end=1011
-  _globals['_DESCRIBETRANSACTIONRESPONSE']._serialized_start=1014
-  _globals['_DESCRIBETRANSACTIONRESPONSE']._serialized_end=1231
-  _globals['_TRANSACTIONPARTITION']._serialized_start=1233
-  _globals['_TRANSACTIONPARTITION']._serialized_end=1289
-  _globals['_ABORTTRANSACTIONREQUEST']._serialized_start=1291
-  _globals['_ABORTTRANSACTIONREQUEST']._serialized_end=1342
-  _globals['_ABORTTRANSACTIONRESPONSE']._serialized_start=1344
-  _globals['_ABORTTRANSACTIONRESPONSE']._serialized_end=1412
-  _globals['_PAUSECOMMITSREQUEST']._serialized_start=1414
-  _globals['_PAUSECOMMITSREQUEST']._serialized_end=1453
-  _globals['_PAUSECOMMITSRESPONSE']._serialized_start=1456
-  _globals['_PAUSECOMMITSRESPONSE']._serialized_end=1591
-  _globals['_COMMITPROGRESS']._serialized_start=1593
-  _globals['_COMMITPROGRESS']._serialized_end=1672
-  _globals['_TRANSACTIONSERVICE']._serialized_start=1943
-  _globals['_TRANSACTIONSERVICE']._serialized_end=2500
+  _globals['_INITTRANSACTIONSREQUEST']._serialized_start=136
+  _globals['_INITTRANSACTIONSREQUEST']._serialized_end=299
+  _globals['_INITTRANSACTIONSRESPONSE']._serialized_start=301
+  _globals['_INITTRANSACTIONSRESPONSE']._serialized_end=415
+  _globals['_ENDTRANSACTIONREQUEST']._serialized_start=417
+  _globals['_ENDTRANSACTIONREQUEST']._serialized_end=528
+  _globals['_ENDTRANSACTIONRESPONSE']._serialized_start=530
+  _globals['_ENDTRANSACTIONRESPONSE']._serialized_end=642
+  _globals['_LISTTRANSACTIONSREQUEST']._serialized_start=644
+  _globals['_LISTTRANSACTIONSREQUEST']._serialized_end=669
+  _globals['_LISTTRANSACTIONSRESPONSE']._serialized_start=672
+  _globals['_LISTTRANSACTIONSRESPONSE']._serialized_end=829
+  _globals['_LISTEDTRANSACTION']._serialized_start=832
+  _globals['_LISTEDTRANSACTION']._serialized_end=1002
+  _globals['_DESCRIBETRANSACTIONREQUEST']._serialized_start=1004
+  _globals['_DESCRIBETRANSACTIONREQUEST']._serialized_end=1058
+  _globals['_DESCRIBETRANSACTIONRESPONSE']._serialized_start=1061
+  _globals['_DESCRIBETRANSACTIONRESPONSE']._serialized_end=1278
+  _globals['_TRANSACTIONPARTITION']._serialized_start=1280
+  _globals['_TRANSACTIONPARTITION']._serialized_end=1336
+  _globals['_ABORTTRANSACTIONREQUEST']._serialized_start=1338
+  _globals['_ABORTTRANSACTIONREQUEST']._serialized_end=1435
+  _globals['_ABORTTRANSACTIONRESPONSE']._serialized_start=1437
+  _globals['_ABORTTRANSACTIONRESPONSE']._serialized_end=1505
+  _globals['_PAUSECOMMITSREQUEST']._serialized_start=1507
+  _globals['_PAUSECOMMITSREQUEST']._serialized_end=1546
+  _globals['_PAUSECOMMITSRESPONSE']._serialized_start=1549
+  _globals['_PAUSECOMMITSRESPONSE']._serialized_end=1684
+  _globals['_COMMITPROGRESS']._serialized_start=1686
+  _globals['_COMMITPROGRESS']._serialized_end=1765
+  _globals['_TRANSACTIONSERVICE']._serialized_start=2036
+  _globals['_TRANSACTIONSERVICE']._serialized_end=2593
 # @@protoc_insertion_point(module_scope)

@@ -34,14 +34,16 @@ class ProducerIdentity(_message.Message):
     def __init__(self, producer_id: _Optional[int] = ..., producer_epoch: _Optional[int] = ...) -> None: ...
 
 class InitTransactionsRequest(_message.Message):
-    __slots__ = ("transactional_id", "timeout_ms", "expected")
+    __slots__ = ("transactional_id", "timeout_ms", "expected", "fencing_token")
     TRANSACTIONAL_ID_FIELD_NUMBER: _ClassVar[int]
     TIMEOUT_MS_FIELD_NUMBER: _ClassVar[int]
     EXPECTED_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     transactional_id: str
     timeout_ms: int
     expected: ProducerIdentity
-    def __init__(self, transactional_id: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., expected: _Optional[_Union[ProducerIdentity, _Mapping]] = ...) -> None: ...
+    fencing_token: int
+    def __init__(self, transactional_id: _Optional[str] = ..., timeout_ms: _Optional[int] = ..., expected: _Optional[_Union[ProducerIdentity, _Mapping]] = ..., fencing_token: _Optional[int] = ...) -> None: ...
 
 class InitTransactionsResponse(_message.Message):
     __slots__ = ("header", "producer")
@@ -124,10 +126,12 @@ class TransactionPartition(_message.Message):
     def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ...) -> None: ...
 
 class AbortTransactionRequest(_message.Message):
-    __slots__ = ("transactional_id",)
+    __slots__ = ("transactional_id", "fencing_token")
     TRANSACTIONAL_ID_FIELD_NUMBER: _ClassVar[int]
+    FENCING_TOKEN_FIELD_NUMBER: _ClassVar[int]
     transactional_id: str
-    def __init__(self, transactional_id: _Optional[str] = ...) -> None: ...
+    fencing_token: int
+    def __init__(self, transactional_id: _Optional[str] = ..., fencing_token: _Optional[int] = ...) -> None: ...
 
 class AbortTransactionResponse(_message.Message):
     __slots__ = ("header",)
