@@ -99,8 +99,9 @@ impl Backfill {
         let round = self.rounds;
         self.rounds += 1;
         let is_recent = round > 10 && round % 10 == 5;
-        let day_ms = if is_recent { self.today_ms } else { self.today_ms - 3 * DAY_MS };
-        let timestamp_ms = Some(day_ms + (round + round * 7 % 11) as i64);
+        // Old records mostly go back in time, so the end of a segment does not reveal its largest timestamp.
+        let old_ms = self.today_ms - 3 * DAY_MS - 3 * round as i64 + (round * 7 % 11) as i64;
+        let timestamp_ms = Some(if is_recent { self.today_ms + round as i64 } else { old_ms });
         let event =
             ProducerRecord { timestamp_ms, ..ProducerRecord::value(format!("{round:01500}")) };
         let offset = self.producer.send_and_wait(&self.events, event).await?.offset;
