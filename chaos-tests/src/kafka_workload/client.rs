@@ -8,6 +8,7 @@
 //! So its requests also reach deposed leaders.
 
 use super::context::Context;
+use super::held::HeldRequests;
 use super::responses::{ClientRequest, TopicIds};
 use crate::history::{Call, Outcome};
 use crate::kafka::Connection;
@@ -102,6 +103,7 @@ pub(super) struct Client {
     connections: BTreeMap<String, Connection>,
     /// The last connection to each address that timed out and whose close is delayed.
     abandoned: BTreeMap<String, Connection>,
+    held: HeldRequests,
     routes: BTreeMap<Route, Broker>,
     topic_ids: TopicIds,
     /// The address that failed last, which lookups avoid.
@@ -117,6 +119,7 @@ impl Client {
             sessions: BTreeMap::new(),
             connections: BTreeMap::new(),
             abandoned: BTreeMap::new(),
+            held: HeldRequests::default(),
             routes: BTreeMap::new(),
             topic_ids: TopicIds::new(),
             unreachable: None,
@@ -281,6 +284,7 @@ impl Client {
         version: i16,
         requests: &[R],
     ) -> anyhow::Result<Vec<R::Response>> {
+        self.held.release_before::<R>().await;
         let mut responses = Vec::new();
         let mut connection = match self.take_connection(address).await {
             Ok(connection) => connection,
@@ -290,6 +294,15 @@ impl Client {
             }
         };
         let (api, is_healed) = (R::API.name, self.context.healed.is_cancelled());
+        if let [request] = requests
+            && self.context.holds_requests()
+        {
+            let Some(free) = self.held.hold(connection, version, request) else {
+                self.disconnected(address, &format!("{api} is held"));
+                return Ok(responses);
+            };
+            connection = free;
+        }
         let limit = match is_healed {
             true => HANG_TIMEOUT,
             false if R::API == JoinGroupRequest::API => REBALANCE_TIMEOUT + REQUEST_TIMEOUT,

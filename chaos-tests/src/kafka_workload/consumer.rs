@@ -30,6 +30,10 @@ impl Application for Consumer {
                     anyhow::ensure!(generation.ends_with(client, rejection)?, rejection);
                 }
             }
+            // The next commit would hide a late one.
+            if client.context.holds_requests() {
+                offsets::fetch(client, GROUP, &generation.partitions).await?;
+            }
         }
         Ok(())
     }

@@ -23,6 +23,8 @@ pub(crate) struct Environment {
     /// Whether a connection that timed out stays open for the node, as when a proxy or a lost
     /// packet delays the close.
     pub(crate) delays_close: bool,
+    /// Whether some requests to coordinators arrive only after their client has moved on.
+    pub(crate) holds_requests: bool,
     /// Receives a line for each error, assignment and transaction.
     pub(crate) log: Box<dyn Fn(&str) + Send + Sync>,
 }
@@ -77,6 +79,11 @@ impl Context {
             stop: CancellationToken::new(),
             started: Instant::now(),
         }
+    }
+
+    /// Whether requests are being held, which ends with the other faults.
+    pub(super) fn holds_requests(&self) -> bool {
+        self.environment.holds_requests && !self.healed.is_cancelled()
     }
 
     /// Time since the workload started.

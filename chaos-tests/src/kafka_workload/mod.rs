@@ -15,6 +15,7 @@ mod client;
 mod consumer;
 mod context;
 mod fetcher;
+mod held;
 mod ledger;
 mod member;
 mod offsets;

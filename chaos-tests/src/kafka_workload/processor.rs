@@ -6,7 +6,7 @@ use super::context::Phase;
 use super::ledger::{self, Offsets};
 use super::member::{Application, Generation};
 use super::transaction::{Protocol, TransactionalProducer};
-use super::{OUTPUT, OUTPUT_PARTITIONS, key, offsets};
+use super::{INPUT, OUTPUT, OUTPUT_PARTITIONS, key, offsets};
 use crate::history::{Call, Outcome, Send, Step};
 use anyhow::Context as _;
 use ottla_kafka::{ErrorCode, Handling};
@@ -122,13 +122,20 @@ impl Processor {
                 self.reach(Phase::HalfWritten).await;
             }
         }
-        self.producer.send_offsets((GROUP, generation), offsets, name).await?;
+        let has_offsets =
+            self.producer.send_offsets((GROUP, generation), (INPUT, offsets), name).await?;
         self.reach(Phase::OffsetsSent).await;
         let has_faults = !self.producer.client.context.healed.is_cancelled();
         let end = Instant::now();
         if has_faults && rand::random_bool(CRASH_PROBABILITY) {
             self.producer.client.log("the producer is replaced");
             self.producer.restart().await?;
+        } else if !has_offsets {
+            self.producer.end(false).await?;
+            // The abandoned offsets show only if the next transaction commits other partitions.
+            let other = (OUTPUT, &Offsets::from([(0, 0)]));
+            let is_sent = self.producer.send_offsets((GROUP, generation), other, "").await?;
+            self.producer.end(is_sent).await?;
         } else if has_faults && rand::random_bool(ABORT_PROBABILITY) {
             self.producer.end(false).await?;
         } else {

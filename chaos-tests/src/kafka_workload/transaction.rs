@@ -3,7 +3,7 @@
 use super::client::{Client, Route, millis};
 use super::ledger::Offsets;
 use super::member::Generation;
-use super::{INPUT, OUTPUT, producer};
+use super::{OUTPUT, producer};
 use ottla_commitlog::format::ProducerSequence;
 use ottla_kafka::messages::*;
 use std::collections::BTreeMap;
@@ -12,6 +12,9 @@ use std::time::Duration;
 const INIT_PRODUCER_ID: i16 = 4;
 const ADD_PARTITIONS_TO_TXN: i16 = 3;
 const ADD_OFFSETS_TO_TXN: i16 = 3;
+
+/// How often a TxnOffsetCommit gets no retry, while requests are held.
+const GIVE_UP_PROBABILITY: f64 = 0.7;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Protocol {
@@ -111,12 +114,14 @@ impl TransactionalProducer {
         producer::base_offset(&response)
     }
 
+    /// Returns `false` if the client gave up after a timeout, as librdkafka does. The transaction
+    /// must then be aborted.
     pub(super) async fn send_offsets(
         &mut self,
         (group, generation): (&'static str, &Generation),
-        offsets: &Offsets,
+        (topic, offsets): (&str, &Offsets),
         metadata: &str,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<bool> {
         if self.protocol == Protocol::V1 {
             let request = AddOffsetsToTxnRequest {
                 transactional_id: self.client.name.clone(),
@@ -134,7 +139,7 @@ impl TransactionalProducer {
             ..Default::default()
         });
         let topic = TxnOffsetCommitTopic {
-            name: INPUT.to_owned(),
+            name: topic.to_owned(),
             partitions: partitions.collect(),
             ..Default::default()
         };
@@ -149,7 +154,11 @@ impl TransactionalProducer {
             topics: vec![topic],
         };
         let version = self.protocol.versions().txn_offset_commit;
-        self.client.call(Route::GroupCoordinator(group), version, request).await.map(drop)
+        let route = Route::GroupCoordinator(group);
+        if self.client.context.holds_requests() && rand::random_bool(GIVE_UP_PROBABILITY) {
+            return Ok(self.client.attempt(route, version, request).await?.is_some());
+        }
+        self.client.call(route, version, request).await.map(|_| true)
     }
 
     /// Commits or aborts.

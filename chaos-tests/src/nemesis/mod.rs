@@ -237,9 +237,9 @@ async fn kafka_environment(
         let _ = (&file).write_all(line.as_bytes());
     });
     let bootstrap = cluster.nodes().iter().map(Node::kafka_address).collect();
-    let (clock_jumps, delays_close) = (false, false);
+    let (clock_jumps, delays_close, holds_requests) = (false, false, false);
     let login = tls_dir.map(|_| (access::USER, access::PASSWORD));
-    Ok(Environment { network, bootstrap, login, clock_jumps, delays_close, log })
+    Ok(Environment { network, bootstrap, login, clock_jumps, delays_close, holds_requests, log })
 }
 
 async fn members(

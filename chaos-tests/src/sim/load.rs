@@ -199,6 +199,7 @@ impl Load {
             login: None,
             clock_jumps: self.clock_jumps,
             delays_close: self.links.delays_close,
+            holds_requests: self.links.holds_requests,
             log: Box::new(trace::told),
         })
     }

@@ -59,10 +59,13 @@ pub(super) struct Links {
     pub(super) send_buffer: Option<usize>,
     /// Whether nodes learn late that a Kafka client has closed a connection that timed out.
     pub(super) delays_close: bool,
+    /// Whether a proxy holds some requests of Kafka clients until they have timed out.
+    pub(super) holds_requests: bool,
 }
 
 impl Links {
-    pub(super) const PLAIN: Self = Self { tls: false, send_buffer: None, delays_close: false };
+    pub(super) const PLAIN: Self =
+        Self { tls: false, send_buffer: None, delays_close: false, holds_requests: false };
 }
 
 /// Sets the properties of this thread's connections.

@@ -313,7 +313,7 @@ pub(super) fn links(seed: u64) -> Links {
     let tls = rng.random_ratio(1, 4);
     let is_slow = rng.random_ratio(if tls { 6 } else { 1 }, 8);
     let send_buffer = is_slow.then(|| rng.random_range(512..=4_096));
-    Links { tls, send_buffer, delays_close: rng.random() }
+    Links { tls, send_buffer, delays_close: rng.random(), holds_requests: rng.random_ratio(1, 3) }
 }
 
 /// Inserts an [`Interruption`] for every two windows, at random positions.
