@@ -69,8 +69,10 @@ fn the_glossary_names_existing_types() {
 }
 
 #[test]
-fn the_changelog_starts_with_the_current_version() {
+fn the_newest_version_in_the_changelog_is_the_current_one() {
     let changelog = read("CHANGELOG.md");
-    let newest = changelog.lines().find_map(|line| line.strip_prefix("## ")?.split(' ').next());
+    let mut headings =
+        changelog.lines().filter_map(|line| line.strip_prefix("## ")?.split(' ').next());
+    let newest = headings.find(|heading| *heading != "Unreleased");
     assert_eq!(newest, Some(env!("CARGO_PKG_VERSION")));
 }
