@@ -216,7 +216,8 @@ async fn matrix(is_running: bool) -> anyhow::Result<()> {
 /// A running node may remove a file while its directory is read.
 async fn read_stable(dir: &std::path::Path) -> anyhow::Result<Files> {
     let mut files = Files::new();
-    wait_until("the files are read", async || Ok(files = read_all(&RealVfs, dir)?)).await?;
+    wait_until("the files are read", async || Ok(read_all(&RealVfs, dir).map(|it| files = it)?))
+        .await?;
     Ok(files)
 }
 

@@ -140,7 +140,10 @@ struct Sweep {
     consents: &'static [Consent],
 }
 
-fn states(groups: &[(&[Membership], &[Status], &[Files], &[Records])]) -> Vec<Replica> {
+/// Stands for every combination of its values.
+type Product<'a> = (&'a [Membership], &'a [Status], &'a [Files], &'a [Records]);
+
+fn states(groups: &[Product<'_>]) -> Vec<Replica> {
     let mut all = Vec::new();
     for &(memberships, statuses, files, logs) in groups {
         for &membership in memberships {

@@ -304,11 +304,11 @@ impl Model for Network {
 fn violations(library: Library, scenario: Scenario, rule: Rule) -> BTreeSet<&'static str> {
     let network = Network { library, scenario, rule, origin: Instant::now() };
     let checker = network.checker().spawn_bfs().join();
-    println!("{library:?}: {} states", checker.unique_state_count());
+    eprintln!("{library:?}: {} states", checker.unique_state_count());
     let mut found = checker.discoveries();
     assert!(found.remove(COMPLETES).is_some());
     let report = |(violation, path): (_, stateright::Path<_, _>)| {
-        println!("{violation}: {:?}", path.into_actions());
+        eprintln!("{violation}: {:?}", path.into_actions());
         violation
     };
     found.into_iter().map(report).collect()
