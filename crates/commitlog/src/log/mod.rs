@@ -64,6 +64,7 @@ mod scrub;
 mod scrub_derived;
 pub(crate) mod segment;
 pub(crate) mod segment_file;
+mod segment_index;
 pub(crate) mod snapshots;
 mod sync;
 mod tiering;

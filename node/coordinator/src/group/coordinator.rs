@@ -52,6 +52,16 @@ pub enum CommittedBy {
     Member(classic::Member),
 }
 
+impl CommittedBy {
+    fn member_id(&self) -> Option<&str> {
+        match self {
+            Self::Member(member) => Some(&member.id),
+            Self::Consumer(Committer::Member(id, _)) => Some(id),
+            Self::Consumer(Committer::Anybody | Committer::Producer) => None,
+        }
+    }
+}
+
 /// The coordinator of the groups whose partitions this node leads.
 ///
 /// Operations wait while the partition loads, so the caller sets a deadline. Besides the group's
@@ -126,7 +136,7 @@ impl GroupCoordinator {
     /// Commits offsets, in either kind of group. Returns the fencing token for the next commit.
     pub async fn commit(&self, group: &str, commit: OffsetCommit) -> Result<u64> {
         let OffsetCommit { by, commits, guard, client_id } = commit;
-        let subjects = subjects::commit(group, &by, &client_id, &commits);
+        let subjects = subjects::commit(group, by.member_id(), &client_id, &commits);
         self.execute(group, move |shard, batch, id| {
             shard.admit(&subjects, guard)?;
             let by = match by {

@@ -1,8 +1,7 @@
 //! What each request about a group changes, for the [fence](crate::fence).
 
 use super::classic::Join;
-use super::consumer::{Commit, Committer};
-use super::coordinator::CommittedBy;
+use super::consumer::Commit;
 use crate::fence::Subject;
 use ottla_proto::PartitionId;
 
@@ -38,18 +37,13 @@ pub(super) fn join(group: &str, join: &Join) -> Option<Subject> {
 /// subject.
 pub(super) fn commit(
     group: &str,
-    by: &CommittedBy,
+    member: Option<&str>,
     client_id: &str,
     commits: &[Commit],
 ) -> Vec<Subject> {
-    let member = match by {
-        CommittedBy::Member(member) => &*member.id,
-        CommittedBy::Consumer(Committer::Member(id, _)) => id,
-        CommittedBy::Consumer(Committer::Anybody | Committer::Producer) => {
-            let key =
-                |it: &Commit| Key::StandaloneOffset { group, client_id, partition: it.partition };
-            return commits.iter().map(key).map(Subject::of).collect();
-        }
+    let Some(member) = member else {
+        let key = |it: &Commit| Key::StandaloneOffset { group, client_id, partition: it.partition };
+        return commits.iter().map(key).map(Subject::of).collect();
     };
     vec![Subject::of(Key::MemberOffsets { group, member })]
 }

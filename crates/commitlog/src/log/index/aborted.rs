@@ -6,10 +6,10 @@
 //! That is enough for a consumer that has caught up.
 
 use super::checksums::{self, Extent, TXN_CHECKSUMS};
-use super::table::{Entry, Summary, Table};
+use super::table::{Summary, Table};
 use super::{IndexFiles, mismatch};
 use crate::error::is_transient;
-use crate::producers::{ABORTED_TXN_LEN, AbortedTxn};
+use crate::producers::AbortedTxn;
 use crate::vfs::VfsFile;
 use bytes::{Buf as _, BufMut as _};
 use ottla_proto::Offset;
@@ -18,19 +18,6 @@ use std::sync::Arc;
 
 /// Entries that recovery gathers for one write: 34 KiB.
 const BULK_ENTRIES: usize = 1024;
-
-impl Entry for AbortedTxn {
-    const EXTENSION: &str = "txnindex";
-    const LEN: usize = ABORTED_TXN_LEN;
-
-    fn put(self, into: &mut Vec<u8>) {
-        into.extend(self.encode());
-    }
-
-    fn get(bytes: &[u8]) -> Self {
-        Self::decode(bytes)
-    }
-}
 
 pub(in crate::log) struct TxnIndex {
     table: Table<AbortedTxn>,

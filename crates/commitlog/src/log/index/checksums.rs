@@ -2,7 +2,7 @@
 //!
 //! They are written in place. A lost, torn or outdated one only costs a rebuild.
 
-use super::sparse::{OffsetEntry, TimeEntry};
+use super::entries::{OffsetEntry, TimeEntry};
 use super::table::{Entry, Summary};
 use super::{IndexFiles, mismatch};
 use crate::checkpoint::{self, CheckpointError};
@@ -43,7 +43,7 @@ impl Extent {
     }
 
     /// An extent that matches no segment.
-    pub(super) fn unknown(size: u64) -> Self {
+    pub(in crate::log) fn unknown(size: u64) -> Self {
         Self { size, last_position: u32::MAX, last_crc: 0 }
     }
 

@@ -10,13 +10,14 @@
 
 mod aborted;
 mod checksums;
-mod rebuild;
+mod entries;
 mod sparse;
 mod table;
 
 pub(super) use aborted::TxnIndex;
 pub(super) use checksums::Extent;
 pub(crate) use checksums::{INDEX_CHECKSUMS, TXN_CHECKSUMS, covered_size, verify_checksums};
+pub(super) use entries::{OffsetEntry, TimeEntry};
 pub(super) use sparse::{Index, Trust};
 
 use crate::vfs::Vfs;
@@ -44,6 +45,6 @@ impl IndexFiles<'_> {
     }
 }
 
-fn mismatch(reason: &'static str) -> io::Error {
+pub(super) fn mismatch(reason: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, reason)
 }

@@ -6,61 +6,17 @@
 
 use super::IndexFiles;
 use super::checksums::{self, Extent, INDEX_CHECKSUMS};
+use super::entries::{OffsetEntry, TimeEntry};
 use super::table::{Entry, Search, Summary, Table};
 use crate::error::is_transient;
 use crate::format::BatchHeader;
 use crate::vfs::VfsFile;
-use bytes::{Buf as _, BufMut as _};
 use ottla_proto::Offset;
 use std::io;
 use std::sync::Arc;
 
 /// Entries of the active segment that are gathered for one write: a page.
 const FLUSH_ENTRIES: usize = 512;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct OffsetEntry {
-    /// Last offset of the batch, less the segment's base.
-    pub(super) relative: u32,
-    /// Where the batch starts; never 0.
-    pub(super) position: u32,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct TimeEntry {
-    /// Largest timestamp of the segment when the entry was made, ms.
-    pub(super) timestamp: i64,
-    /// Last offset of the first batch that has it, less the segment's base.
-    pub(super) relative: u32,
-}
-
-impl Entry for OffsetEntry {
-    const EXTENSION: &str = "index";
-    const LEN: usize = 8;
-
-    fn put(self, into: &mut Vec<u8>) {
-        into.put_u32(self.relative);
-        into.put_u32(self.position);
-    }
-
-    fn get(mut bytes: &[u8]) -> Self {
-        Self { relative: bytes.get_u32(), position: bytes.get_u32() }
-    }
-}
-
-impl Entry for TimeEntry {
-    const EXTENSION: &str = "timeindex";
-    const LEN: usize = 12;
-
-    fn put(self, into: &mut Vec<u8>) {
-        into.put_i64(self.timestamp);
-        into.put_u32(self.relative);
-    }
-
-    fn get(mut bytes: &[u8]) -> Self {
-        Self { timestamp: bytes.get_i64(), relative: bytes.get_u32() }
-    }
-}
 
 /// What an index may be used for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,14 +37,14 @@ pub(in crate::log) struct Index {
     offsets: Table<OffsetEntry>,
     times: Table<TimeEntry>,
     /// The batches that were noted.
-    pub(super) extent: Extent,
+    pub(in crate::log) extent: Extent,
     /// `None` if no batch has a timestamp.
     largest: Option<TimeEntry>,
     /// Largest timestamp of the segment's first batch, once known.
     pub(in crate::log) first_timestamp: Option<i64>,
     pub(in crate::log) trust: Trust,
     /// Incremented when entries are replaced, which fails concurrent searches and rebuilds.
-    pub(super) version: u32,
+    pub(in crate::log) version: u32,
     /// Whether the file of checksums is current.
     has_stored_checksums: bool,
     /// The file names belong to another segment's indexes now.
@@ -123,7 +79,7 @@ impl Index {
 
     /// Loads the index of a segment with `size` bytes, unless it is loaded. After an error that is not
     /// transient, it is missing.
-    pub(super) fn load(
+    pub(in crate::log) fn load(
         &mut self,
         files: IndexFiles<'_>,
         segment: &dyn VfsFile,
@@ -215,7 +171,12 @@ impl Index {
     }
 
     /// Notes a batch whose offset is false, and should be `relative`. Retention still needs its timestamp.
-    pub(super) fn note_misplaced(&mut self, relative: u64, header: &BatchHeader, position: u64) {
+    pub(in crate::log) fn note_misplaced(
+        &mut self,
+        relative: u64,
+        header: &BatchHeader,
+        position: u64,
+    ) {
         self.cover(header, position);
         let relative =
             u32::try_from(relative + u64::from(header.last_offset_delta)).unwrap_or(u32::MAX);
@@ -248,7 +209,7 @@ impl Index {
         self.offsets.len().max(self.times.len())
     }
 
-    pub(super) fn last_offset_entry(&self) -> Option<OffsetEntry> {
+    pub(in crate::log) fn last_offset_entry(&self) -> Option<OffsetEntry> {
         self.offsets.last()
     }
 
@@ -257,7 +218,7 @@ impl Index {
         (self.trust == Trust::Verified).then(|| self.largest.map(|largest| largest.timestamp))
     }
 
-    pub(super) fn search_offsets(
+    pub(in crate::log) fn search_offsets(
         &self,
         files: IndexFiles<'_>,
         low: impl Fn(&OffsetEntry) -> bool,
@@ -269,7 +230,7 @@ impl Index {
     }
 
     /// Finds nothing in an index that is not verified.
-    pub(super) fn search_times(
+    pub(in crate::log) fn search_times(
         &self,
         files: IndexFiles<'_>,
         low: impl Fn(&TimeEntry) -> bool,
@@ -281,7 +242,7 @@ impl Index {
     }
 
     /// What the files must contain.
-    pub(super) fn summaries(&self) -> (Summary<OffsetEntry>, Summary<TimeEntry>) {
+    pub(in crate::log) fn summaries(&self) -> (Summary<OffsetEntry>, Summary<TimeEntry>) {
         (self.offsets.summary().clone(), self.times.summary().clone())
     }
 
@@ -362,7 +323,11 @@ impl Index {
     }
 
     /// Notices if the file of checksums has changed since it was written or read.
-    pub(super) fn verify_stored_checksums(&mut self, files: IndexFiles<'_>, segment: &dyn VfsFile) {
+    pub(in crate::log) fn verify_stored_checksums(
+        &mut self,
+        files: IndexFiles<'_>,
+        segment: &dyn VfsFile,
+    ) {
         let stored = checksums::read(files, INDEX_CHECKSUMS, segment, self.extent.size);
         self.has_stored_checksums = stored.is_ok() && stored.ok() == self.checksums();
     }
@@ -376,7 +341,7 @@ impl Index {
     /// Removes the entries of batches at or after `position`, which end at or after `relative`. The
     /// batches from the last remaining offset entry on must be noted again. After an error, the index
     /// must be replaced.
-    pub(super) fn truncate(
+    pub(in crate::log) fn truncate(
         &mut self,
         files: IndexFiles<'_>,
         position: u64,
@@ -393,12 +358,12 @@ impl Index {
     }
 
     /// Forgets the batches from the last offset entry on.
-    pub(super) fn rewind(&mut self) {
+    pub(in crate::log) fn rewind(&mut self) {
         let position = self.offsets.last().map_or(0, |entry| entry.position.into());
         (self.extent, self.largest) = (Extent::unknown(position), self.times.last());
     }
 
-    pub(super) fn is_detached(&self) -> bool {
+    pub(in crate::log) fn is_detached(&self) -> bool {
         self.is_detached
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 /// A search reads one block. The checksums of a 1 GiB segment then take at most 1.3 KiB of memory.
 const BLOCK_BYTES: usize = 16 * 1024;
 
-pub(super) trait Entry: Copy {
+pub(in crate::log) trait Entry: Copy {
     const EXTENSION: &str;
     /// Bytes of an entry on disk.
     const LEN: usize;
@@ -24,7 +24,7 @@ pub(super) trait Entry: Copy {
 
 /// What a table's file must contain.
 #[derive(Clone)]
-pub(super) struct Summary<E> {
+pub(in crate::log) struct Summary<E> {
     count: usize,
     last: Option<E>,
     /// The CRC-32C of each block. `None` if the file is unverified.
@@ -73,7 +73,7 @@ impl<E: Entry> Summary<E> {
     }
 
     /// Checks every block of the file.
-    pub(super) fn verify(&self, files: IndexFiles<'_>) -> io::Result<()> {
+    pub(in crate::log) fn verify(&self, files: IndexFiles<'_>) -> io::Result<()> {
         if self.count == 0 {
             return Ok(());
         }
@@ -83,7 +83,7 @@ impl<E: Entry> Summary<E> {
 }
 
 /// Reads a table's file without the lock of its index, which appends need.
-pub(super) struct Reader<E> {
+pub(in crate::log) struct Reader<E> {
     file: Arc<dyn VfsFile>,
     summary: Summary<E>,
 }
@@ -130,13 +130,13 @@ impl<E: Entry> Reader<E> {
 }
 
 /// A search for the last entry that is `low`. Damage can make it return an earlier one.
-pub(super) enum Search<E> {
+pub(in crate::log) enum Search<E> {
     Done(Option<E>),
     InFile(Reader<E>),
 }
 
 impl<E: Entry> Search<E> {
-    pub(super) fn finish(self, low: impl Fn(&E) -> bool) -> io::Result<Option<E>> {
+    pub(in crate::log) fn finish(self, low: impl Fn(&E) -> bool) -> io::Result<Option<E>> {
         match self {
             Self::Done(found) => Ok(found),
             Self::InFile(reader) => {

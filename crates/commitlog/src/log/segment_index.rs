@@ -1,11 +1,10 @@
 //! Searches a segment's sparse indexes, and rebuilds them from its batches if they cannot be used.
 
-use super::sparse::{Index, OffsetEntry, TimeEntry, Trust};
-use super::{Extent, IndexFiles, mismatch};
+use super::index::{Extent, Index, IndexFiles, OffsetEntry, TimeEntry, Trust, mismatch};
+use super::segment::Segment;
+use super::walk::{BACKGROUND_CHUNK_BYTES, LOOKUP_CHUNK_BYTES, Walker};
 use crate::LogError;
 use crate::format::{BatchHeader, check_batch};
-use crate::log::segment::Segment;
-use crate::log::walk::{BACKGROUND_CHUNK_BYTES, LOOKUP_CHUNK_BYTES, Walker};
 use crate::vfs::Vfs;
 use ottla_proto::Offset;
 use std::io;
@@ -26,7 +25,7 @@ struct Odd {
 }
 
 impl Segment {
-    pub(in crate::log) fn index_files<'a>(&'a self, vfs: &'a dyn Vfs) -> IndexFiles<'a> {
+    pub(super) fn index_files<'a>(&'a self, vfs: &'a dyn Vfs) -> IndexFiles<'a> {
         IndexFiles { vfs, log: &self.path }
     }
 
@@ -65,7 +64,7 @@ impl Segment {
     }
 
     /// A walk that begins shortly before `target`, at a valid index entry.
-    pub(in crate::log) fn walk_near(
+    pub(super) fn walk_near(
         &self,
         vfs: &dyn Vfs,
         target: Offset,
@@ -83,7 +82,7 @@ impl Segment {
     }
 
     /// An offset below which all batches are older than `timestamp`.
-    pub(in crate::log) fn offset_near_timestamp(
+    pub(super) fn offset_near_timestamp(
         &self,
         vfs: &dyn Vfs,
         timestamp: i64,
@@ -99,7 +98,7 @@ impl Segment {
     }
 
     /// The last batch among the first `size` bytes, and its position.
-    pub(in crate::log) fn last_batch(
+    pub(super) fn last_batch(
         &self,
         vfs: &dyn Vfs,
         size: u64,
@@ -113,7 +112,7 @@ impl Segment {
     }
 
     /// The largest timestamp, if the index is verified without a rebuild.
-    pub(in crate::log) fn stored_largest_timestamp(
+    pub(super) fn stored_largest_timestamp(
         &self,
         vfs: &dyn Vfs,
         size: u64,
@@ -123,7 +122,7 @@ impl Segment {
     }
 
     /// The largest timestamp, after a rebuild if the index is not verified.
-    pub(in crate::log) fn verified_largest_timestamp(
+    pub(super) fn verified_largest_timestamp(
         &self,
         vfs: &dyn Vfs,
         size: u64,
@@ -148,7 +147,7 @@ impl Segment {
     }
 
     /// Checks every block of the index files, and rebuilds them unless they are verified.
-    pub(in crate::log) fn scrub_index(
+    pub(super) fn scrub_index(
         &self,
         vfs: &dyn Vfs,
         size: u64,
@@ -196,14 +195,14 @@ impl Segment {
     }
 
     /// An index is derived data, so a failed write costs only a rebuild.
-    pub(in crate::log) fn report_index_write<T>(&self, written: io::Result<T>) {
+    pub(super) fn report_index_write<T>(&self, written: io::Result<T>) {
         if let Err(error) = written {
             tracing::warn!(path = %self.path.display(), %error, "failed to write the index");
         }
     }
 
     /// Limits the memory of the active segment's indexes.
-    pub(in crate::log) fn flush_index_if_due(&self, vfs: &dyn Vfs) {
+    pub(super) fn flush_index_if_due(&self, vfs: &dyn Vfs) {
         let mut index = self.index.lock();
         // The write that seals the segment reports a lasting error.
         if index.is_flush_due()
@@ -276,7 +275,7 @@ impl Segment {
     /// The last batch's header, by the index and a short walk; `None` for an empty segment.
     /// The walk must end exactly at `size`, and offsets must continue each other from the log
     /// start on. Prepares the indexes for appends.
-    pub(in crate::log) fn tail(
+    pub(super) fn tail(
         &self,
         vfs: &dyn Vfs,
         start: Offset,
@@ -329,7 +328,7 @@ impl Segment {
 
     /// Removes the index entries of batches at or after `position`. The batches before it end
     /// below `end`. Returns the last of them.
-    pub(in crate::log) fn truncate_index(
+    pub(super) fn truncate_index(
         &self,
         vfs: &dyn Vfs,
         position: u64,
