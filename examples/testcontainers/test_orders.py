@@ -6,7 +6,7 @@ from testcontainers.core.wait_strategies import LogMessageWaitStrategy
 
 @pytest.fixture
 def bootstrap():
-    container = DockerContainer("ottla:0.5.0").with_exposed_ports(9092)
+    container = DockerContainer("ottla:0.6.0").with_exposed_ports(9092)
     container.with_command("dev --nodes 1 --listen 0.0.0.0 --port-map-file /tmp/ports")
     with container:
         port = container.get_exposed_port(9092)

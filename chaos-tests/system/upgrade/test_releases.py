@@ -14,7 +14,7 @@ from .load import Load
 from .states import KINDS, TRANSACTION_TIMEOUT_MS, Lease, User
 
 # Each release's commit and feature level.
-RELEASES = {"6479a63a": 6, "ebea149": 5, "8fab3b9": 4}
+RELEASES = {"8c945b70": 7, "6479a63a": 6, "ebea149": 5, "8fab3b9": 4}
 JOURNAL_LEVEL = TIERING_LEVEL = 5
 RESTORE_LEVEL = 6
 TIMEOUT = 1800

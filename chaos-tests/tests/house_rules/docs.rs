@@ -73,6 +73,5 @@ fn the_newest_version_in_the_changelog_is_the_current_one() {
     let changelog = read("CHANGELOG.md");
     let mut headings =
         changelog.lines().filter_map(|line| line.strip_prefix("## ")?.split(' ').next());
-    let newest = headings.find(|heading| *heading != "Unreleased");
-    assert_eq!(newest, Some(env!("CARGO_PKG_VERSION")));
+    assert_eq!(headings.next(), Some(env!("CARGO_PKG_VERSION")));
 }

@@ -10,4 +10,4 @@ configMapGenerator:
   - {name: ottla, envs: [ottla.env]}
 images:
   # newName: that of your registry.
-  - {name: ottla, newTag: 0.5.0}
+  - {name: ottla, newTag: 0.6.0}

@@ -3,7 +3,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: ottla
-  labels: {app.kubernetes.io/name: ottla, app.kubernetes.io/instance: ottla, app.kubernetes.io/version: 0.5.0}
+  labels: {app.kubernetes.io/name: ottla, app.kubernetes.io/instance: ottla, app.kubernetes.io/version: 0.6.0}
 spec:
   maxUnavailable: 1
   selector:
@@ -13,14 +13,14 @@ apiVersion: v1
 kind: ConfigMap
 metadata:
   name: ottla-startup
-  labels: {app.kubernetes.io/name: ottla, app.kubernetes.io/instance: ottla, app.kubernetes.io/version: 0.5.0}
+  labels: {app.kubernetes.io/name: ottla, app.kubernetes.io/instance: ottla, app.kubernetes.io/version: 0.6.0}
 data: {OTTLA_FORMAT_JOIN: 'true', OTTLA_PAUSED_NODES: ''}
 ---
 apiVersion: v1
 kind: Service
 metadata:
   name: ottla-nodes
-  labels: {app.kubernetes.io/name: ottla, app.kubernetes.io/instance: ottla, app.kubernetes.io/version: 0.5.0}
+  labels: {app.kubernetes.io/name: ottla, app.kubernetes.io/instance: ottla, app.kubernetes.io/version: 0.6.0}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -33,7 +33,7 @@ apiVersion: v1
 kind: Service
 metadata:
   name: ottla
-  labels: {app.kubernetes.io/name: ottla, app.kubernetes.io/instance: ottla, app.kubernetes.io/version: 0.5.0}
+  labels: {app.kubernetes.io/name: ottla, app.kubernetes.io/instance: ottla, app.kubernetes.io/version: 0.6.0}
 spec:
   selector: {app.kubernetes.io/name: ottla, app.kubernetes.io/instance: ottla}
   ports:
@@ -43,7 +43,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: ottla
-  labels: {app.kubernetes.io/name: ottla, app.kubernetes.io/instance: ottla, app.kubernetes.io/version: 0.5.0}
+  labels: {app.kubernetes.io/name: ottla, app.kubernetes.io/instance: ottla, app.kubernetes.io/version: 0.6.0}
   annotations: {argocd.argoproj.io/sync-options: 'Prune=false,Delete=false'}
 spec:
   serviceName: ottla-nodes
@@ -88,7 +88,7 @@ spec:
         - configMapRef: {name: ottla}
         - configMapRef: {name: ottla-startup}
         - configMapRef: {name: ottla-founded, optional: true}
-        image: ottla:0.5.0
+        image: ottla:0.6.0
         imagePullPolicy: IfNotPresent
         env:
         - name: POD_NAMESPACE
@@ -113,7 +113,7 @@ spec:
       containers:
       - name: ottla
         args: [node]
-        image: ottla:0.5.0
+        image: ottla:0.6.0
         imagePullPolicy: IfNotPresent
         env:
         - name: POD_NAMESPACE
