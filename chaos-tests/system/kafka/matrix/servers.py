@@ -5,6 +5,7 @@ import struct
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -59,7 +60,14 @@ class Server:
 
     def create(self, topic: str, partitions: int = 1) -> None:
         self.admin.create_topics([NewTopic(topic, partitions, len(NODES))])[topic].result()
+        for node in NODES:
+            wait_until(f"node {node} knows {topic}", partial(self._knows, node, topic))
         self.wait_for_partitions(topic, partitions)
+
+    def _knows(self, node: int, topic: str) -> bool:
+        # The broker resource makes librdkafka send the request to that node.
+        resources = [ConfigResource("broker", str(node)), ConfigResource("topic", topic)]
+        return self.admin.describe_configs(resources)[resources[1]].exception() is None
 
     def _known_partitions(self, topic: str) -> list[Any]:
         found = self.admin.list_topics(timeout=TIMEOUT).topics.get(topic)
