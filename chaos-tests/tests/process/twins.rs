@@ -1,16 +1,16 @@
 //! A leader with a damaged file gives the results of an undamaged one: in lookups by time,
-//! `read_committed` reads, producer retries, retention, compaction and uploads.
+//! `read_committed` reads, reads by key, producer retries, retention, compaction and uploads.
 
-use crate::damage::kind;
+mod matrix;
+
 use crate::plain;
 use anyhow::{Context as _, ensure};
 use ottla_chaos::backfill::{Backfill, MIN_ROUNDS, WrongResult};
 use ottla_chaos::damage::{Damage, Files, read_all};
 use ottla_chaos::process::{Cluster, wait_until};
-use ottla_client::Client;
+use ottla_client::{Client, NewTopic};
 use ottla_commitlog::vfs::RealVfs;
 use ottla_proto::{TRANSACTIONS_TOPIC, TopicId};
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 /// The node that is damaged, and leads.
@@ -37,25 +37,23 @@ impl Fixture {
         Ok(Self { client: crate::queues::client(&cluster).await?, cluster, _bucket: bucket })
     }
 
+    async fn create(&self, topic: NewTopic) -> anyhow::Result<()> {
+        let topic = NewTopic { partitions: 0, replication_factor: 0, ..topic };
+        self.client.admin().create_assigned_topic(topic, vec![vec![NODE, 2, 3]]).await?;
+        Ok(())
+    }
+
     async fn backfill(&self, name: &str) -> anyhow::Result<Backfill> {
         let backfill = Backfill::new(&self.client, name, ottla_host::wall_clock_ms());
         for topic in backfill.topics() {
-            let name = topic.name.clone();
-            self.client.admin().create_topic(topic).await?;
-            self.cluster.ottla(&[
-                "topic",
-                "reassign",
-                &name,
-                "--partition=0",
-                "--replicas=1,2,3",
-            ])?;
+            self.create(topic).await?;
         }
-        self.lead(&backfill).await?;
+        self.lead(&[&backfill.events, &backfill.state]).await?;
         Ok(backfill)
     }
 
-    async fn lead(&self, backfill: &Backfill) -> anyhow::Result<()> {
-        for topic in [&backfill.events, &backfill.state] {
+    async fn lead(&self, topics: &[&str]) -> anyhow::Result<()> {
+        for topic in topics {
             wait_until("the damaged node leads", async || {
                 let elected = self.cluster.ottla(&["topic", "elect", topic, "--partition=0"]);
                 ensure!(self.cluster.leader(topic, 0).await? == NODE, "{elected:?}");
@@ -76,10 +74,10 @@ impl Fixture {
         Ok(self.data_dir().join(format!("partitions/{id}-0/{:020}.log", 0)))
     }
 
-    async fn start(&mut self, backfill: &Backfill) -> anyhow::Result<()> {
+    async fn start(&mut self, topics: &[&str]) -> anyhow::Result<()> {
         self.cluster.node(NODE).start()?;
         wait_until("the node is ready", async || self.cluster.node(NODE).ready().await).await?;
-        self.lead(backfill).await
+        self.lead(topics).await
     }
 }
 
@@ -132,7 +130,7 @@ async fn a_shortened_time_index_deletes_no_recent_record() -> anyhow::Result<()>
     {
         std::fs::write(path, &bytes[..bytes.len().saturating_sub(12)])?;
     }
-    fixture.start(&backfill).await?;
+    fixture.start(&[&backfill.events, &backfill.state]).await?;
     delete_and_check(&backfill).await
 }
 
@@ -153,82 +151,11 @@ async fn a_flipped_bit_in_a_transaction_index_changes_no_outcome() -> anyhow::Re
         ensure!(verify(&fixture.cluster)?.contains("txnindex"));
         if restarts {
             fixture.cluster.node(NODE).end().await?;
-            fixture.start(&backfill).await?;
+            fixture.start(&[&backfill.events, &backfill.state]).await?;
         }
         check_until(&backfill, |_| true).await?;
         ensure!(!verify(&fixture.cluster)?.contains("txnindex"));
     }
     write(&mut backfill, MIN_ROUNDS).await?;
     delete_and_check(&backfill).await
-}
-
-/// Damages all files of one kind at a time. Each case has its own topics, because it deletes records.
-async fn matrix(is_running: bool) -> anyhow::Result<()> {
-    let mut fixture = Fixture::new().await?;
-    let (dir, mut done) = (fixture.data_dir(), BTreeSet::new());
-    for case in 0_u64.. {
-        let mut backfill = fixture.backfill(&format!("case-{case}")).await?;
-        write(&mut backfill, MIN_ROUNDS / 2).await?;
-        let older = read_stable(&dir).await?;
-        write(&mut backfill, MIN_ROUNDS).await?;
-        match (is_running, case % 2) {
-            (true, _) => {}
-            (false, 0) => drop(fixture.cluster.node(NODE).end().await?),
-            (false, _) => fixture.cluster.node(NODE).kill()?,
-        }
-        let files = read_stable(&dir).await?;
-        let mut kinds = files.keys().map(|path| kind(&dir, path, &files));
-        let Some(wanted) = kinds.find(|it| !done.contains(it)) else { break };
-        let damage = Damage::ALL[(case / 2) as usize % Damage::ALL.len()];
-        println!("{case}: {damage:?} of {wanted}");
-        for path in files.keys().filter(|path| kind(&dir, path, &files) == wanted) {
-            match damage.apply(&RealVfs, path, &older, case * 7919) {
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
-                applied => applied?,
-            }
-        }
-        if !is_running {
-            fixture.start(&backfill).await?;
-        }
-        let checked = async {
-            // The producers continue their sequences, which the damaged node must remember.
-            write(&mut backfill, MIN_ROUNDS + 1).await?;
-            let tiered = crate::tiering::TIERED[..2]
-                .iter()
-                .map(|&(name, value)| (name.into(), value.into()));
-            let change = ottla_client::TopicChange { set: tiered.collect(), ..Default::default() };
-            fixture.client.admin().alter_topic(&backfill.state, change).await?;
-            delete_and_check(&backfill).await
-        };
-        checked
-            .await
-            .with_context(|| {
-                format!("{damage:?} of {wanted}; see {}", fixture.cluster.dir().display())
-            })
-            .inspect_err(|_| drop(fixture.cluster.keep()))?;
-        done.insert(wanted);
-    }
-    let expected = ["index", "timeindex", "indexcrc", "txnindex", "txncrc", "snapshot", "log"];
-    ensure!(expected.iter().all(|it| done.contains(&format!("partitions/.{it}"))), "{done:?}");
-    Ok(())
-}
-
-/// A running node may remove a file while its directory is read.
-async fn read_stable(dir: &std::path::Path) -> anyhow::Result<Files> {
-    let mut files = Files::new();
-    wait_until("the files are read", async || Ok(read_all(&RealVfs, dir).map(|it| files = it)?))
-        .await?;
-    Ok(files)
-}
-
-#[tokio::test]
-#[ignore = "minutes: .ci/long faults"]
-async fn no_file_of_a_running_leader_changes_a_result() -> anyhow::Result<()> {
-    matrix(true).await
-}
-
-#[tokio::test]
-#[ignore = "minutes: .ci/long faults"]
-async fn no_file_of_a_stopped_leader_changes_a_result() -> anyhow::Result<()> {
-    matrix(false).await
 }
