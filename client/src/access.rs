@@ -70,7 +70,7 @@ impl Admin {
     ) -> Result<v1::User, ClientError> {
         let request = change.request(name);
         let call = async |to: Connection, request| to.access().alter_user(request).await;
-        let answer = self.ask("changing the user", Asked::ToChange, request, call).await?;
+        let answer = self.administer("changing the user", Asked::ToChange, request, call).await?;
         answer.user.ok_or_else(|| missing("user"))
     }
 
@@ -82,7 +82,7 @@ impl Admin {
     pub async fn delete_user(&self, name: &str) -> Result<(), ClientError> {
         let request = v1::DeleteUserRequest { name: name.to_owned(), request_id: request_id() };
         let call = async |to: Connection, request| to.access().delete_user(request).await;
-        self.ask("deleting the user", Asked::ToChange, request, call).await.map(drop)
+        self.administer("deleting the user", Asked::ToChange, request, call).await.map(drop)
     }
 
     /// Lists all users that have a password or are superusers, sorted by name.
@@ -109,7 +109,7 @@ impl Admin {
     ) -> Result<(u32, u32), ClientError> {
         let request = v1::AlterAclsRequest { add, remove, request_id: request_id() };
         let call = async |to: Connection, request| to.access().alter_acls(request).await;
-        let answer = self.ask("changing ACLs", Asked::ToChange, request, call).await?;
+        let answer = self.administer("changing ACLs", Asked::ToChange, request, call).await?;
         Ok((answer.added, answer.removed))
     }
 

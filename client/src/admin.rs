@@ -2,6 +2,7 @@
 
 use crate::channel::Connection;
 use crate::client::{Asked, with_timeout};
+use crate::fencing::fenced_by_header;
 use crate::{Client, ClientError, HostPort};
 use bytes::Bytes;
 use futures::future::join_all;
@@ -166,7 +167,7 @@ impl Admin {
             assignments: (0..).zip(replicas).map(assign).collect(),
         };
         let call = async |to: Connection, request| to.topics().create_topic(request).await;
-        let answer = self.ask("creating the topic", Asked::ToChange, request, call).await?;
+        let answer = self.administer("creating the topic", Asked::ToChange, request, call).await?;
         answer.topic.ok_or_else(|| missing("topic"))
     }
 
@@ -178,7 +179,7 @@ impl Admin {
     pub async fn delete_topic(&self, name: &str) -> Result<(), ClientError> {
         let request = v1::DeleteTopicRequest { name: name.to_owned(), request_id: request_id() };
         let call = async |to: Connection, request| to.topics().delete_topic(request).await;
-        self.ask("deleting the topic", Asked::ToChange, request, call).await.map(drop)
+        self.administer("deleting the topic", Asked::ToChange, request, call).await.map(drop)
     }
 
     /// Sets or resets options of a topic, and returns the updated topic.
@@ -200,7 +201,7 @@ impl Admin {
             request_id: request_id(),
         };
         let call = async |to: Connection, request| to.topics().alter_topic_config(request).await;
-        let answer = self.ask("altering the topic", Asked::ToChange, request, call).await?;
+        let answer = self.administer("altering the topic", Asked::ToChange, request, call).await?;
         answer.topic.ok_or_else(|| missing("topic"))
     }
 
@@ -230,7 +231,7 @@ impl Admin {
             ..Default::default()
         };
         let call = async |to: Connection, request| to.topics().create_partitions(request).await;
-        let answer = self.ask("adding partitions", Asked::ToChange, request, call).await?;
+        let answer = self.administer("adding partitions", Asked::ToChange, request, call).await?;
         let topic = answer.topic.ok_or_else(|| missing("topic"))?;
         Ok(Grown { topic, added: answer.added })
     }
@@ -256,7 +257,7 @@ impl Admin {
         let request_id = request_id();
         let request = v1::ElectLeaderRequest { topic, partition, election, request_id };
         let call = async |to: Connection, request| to.topics().elect_leader(request).await;
-        let answer = self.ask("electing the leader", Asked::ToChange, request, call).await?;
+        let answer = self.administer("electing the leader", Asked::ToChange, request, call).await?;
         let partition = answer.partition.ok_or_else(|| missing("partition"))?;
         Ok(Elected { partition, changed: answer.changed })
     }
@@ -421,7 +422,8 @@ impl Admin {
     pub async fn add_voter(&self, node_id: u64) -> Result<v1::AddVoterResponse, ClientError> {
         let call = async |to: Connection, request| to.cluster().add_voter(request).await;
         // Idempotent, so it needs no request id.
-        self.ask("adding the voter", Asked::ToChange, v1::AddVoterRequest { node_id }, call).await
+        self.administer("adding the voter", Asked::ToChange, v1::AddVoterRequest { node_id }, call)
+            .await
     }
 
     /// Permanently removes a node from the cluster.
@@ -440,7 +442,7 @@ impl Admin {
         let call = async |to: Connection, request| to.cluster().remove_node(request).await;
         let request = v1::RemoveNodeRequest { node_id, force };
         // Idempotent, so it needs no request id.
-        self.ask("removing the node", Asked::ToChange, request, call).await
+        self.administer("removing the node", Asked::ToChange, request, call).await
     }
 
     /// Retires the data directory of a stopped node, so that the node can rejoin with an empty one.
@@ -452,7 +454,7 @@ impl Admin {
         let call = async |to: Connection, request| to.cluster().replace_disk(request).await;
         // Idempotent, so it needs no request id.
         let request = v1::ReplaceDiskRequest { node_id };
-        self.ask("retiring the disk", Asked::ToChange, request, call).await
+        self.administer("retiring the disk", Asked::ToChange, request, call).await
     }
 
     /// Starts moving all replicas off a node, or stops doing so if `cancel` is set.
@@ -470,7 +472,7 @@ impl Admin {
     ) -> Result<v1::DrainNodeResponse, ClientError> {
         let call = async |to: Connection, request| to.cluster().drain_node(request).await;
         let request = v1::DrainNodeRequest { node_id, cancel, request_id: request_id() };
-        self.ask("draining the node", Asked::ToChange, request, call).await
+        self.administer("draining the node", Asked::ToChange, request, call).await
     }
 
     /// Raises the cluster's feature level. If `level` is `None`, uses the highest level that the
@@ -487,7 +489,7 @@ impl Admin {
         let call = async |to: Connection, request| to.cluster().upgrade_features(request).await;
         let (level, request_id) = (level.unwrap_or(0), request_id());
         let request = v1::UpgradeFeaturesRequest { level, request_id };
-        self.ask("raising the feature level", Asked::ToChange, request, call).await
+        self.administer("raising the feature level", Asked::ToChange, request, call).await
     }
 
     /// Checks concurrently whether each of the given nodes responds to this client.
@@ -540,5 +542,25 @@ impl Admin {
                 async move { answer.await.map(|response| Ok(response.into_inner())) }
             })
             .await
+    }
+
+    /// The same for a change that the controller fences.
+    pub(crate) async fn administer<Q, A, F>(
+        &self,
+        what: &str,
+        asked: Asked,
+        request: Q,
+        call: impl Fn(Connection, tonic::Request<Q>) -> F + Sync,
+    ) -> Result<A, ClientError>
+    where
+        Q: Clone + Send + Sync,
+        A: Send + 'static,
+        F: Future<Output = Result<Response<A>, Status>> + Send,
+    {
+        let call = &call;
+        self.ask(what, asked, request, |connection: Connection, request| {
+            fenced_by_header(request, move |request| call(connection.clone(), request))
+        })
+        .await
     }
 }

@@ -20,7 +20,10 @@ impl Admin {
         request: v1::BeginRestoreRequest,
     ) -> Result<Vec<Bytes>, ClientError> {
         let call = async |to: Connection, request| to.topics().begin_restore(request).await;
-        Ok(self.ask("starting the restore", Asked::SlowChange, request, call).await?.topic_ids)
+        Ok(self
+            .administer("starting the restore", Asked::SlowChange, request, call)
+            .await?
+            .topic_ids)
     }
 
     /// Sets a group's offsets in topics that are being restored. The group may have members.
@@ -37,7 +40,7 @@ impl Admin {
         for offsets in offsets.chunks(ENTRIES_PER_REQUEST) {
             let request =
                 v1::RestoreOffsetsRequest { group: group.to_owned(), offsets: offsets.to_vec() };
-            self.ask("restoring offsets", Asked::SlowChange, request, call).await?;
+            self.administer("restoring offsets", Asked::SlowChange, request, call).await?;
         }
         Ok(())
     }
@@ -113,7 +116,7 @@ impl Admin {
         for entries in entries.chunks(ENTRIES_PER_REQUEST) {
             let request = v1::ImportAccessRequest { entries: entries.to_vec(), validate_only };
             kept.extend(
-                self.ask("importing users and ACLs", Asked::ToChange, request, call)
+                self.administer("importing users and ACLs", Asked::ToChange, request, call)
                     .await?
                     .kept_users,
             );

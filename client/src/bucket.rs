@@ -55,8 +55,9 @@ impl Admin {
         let call = async |to: Connection, request| to.bucket().restore_bucket_topic(request).await;
         let mut not_restored = Vec::new();
         loop {
-            let mut response =
-                self.ask("restoring the topic", Asked::SlowChange, request.clone(), call).await?;
+            let mut response = self
+                .administer("restoring the topic", Asked::SlowChange, request.clone(), call)
+                .await?;
             response.not_restored.retain(|it| !not_restored.contains(it));
             not_restored.append(&mut response.not_restored);
             let Some(partition) = response.resume_partition else {
@@ -76,6 +77,6 @@ impl Admin {
         request: v1::RestoreClusterRequest,
     ) -> Result<v1::RestoreClusterResponse, ClientError> {
         let call = async |to: Connection, request| to.bucket().restore_cluster(request).await;
-        self.ask("restoring the cluster", Asked::SlowChange, request, call).await
+        self.administer("restoring the cluster", Asked::SlowChange, request, call).await
     }
 }

@@ -30,7 +30,8 @@ impl Admin {
     ) -> Result<v1::TopicMetadata, ClientError> {
         let request = v1::RestoreTopicRequest { request_id: request_id(), ..request };
         let call = async |to: Connection, request| to.topics().restore_topic(request).await;
-        let response = self.ask("restoring the topic", Asked::ToChange, request, call).await?;
+        let response =
+            self.administer("restoring the topic", Asked::ToChange, request, call).await?;
         response.topic.ok_or_else(|| missing("topic"))
     }
 
@@ -42,6 +43,6 @@ impl Admin {
     pub async fn purge_topic(&self, request: v1::PurgeTopicRequest) -> Result<(), ClientError> {
         let request = v1::PurgeTopicRequest { request_id: request_id(), ..request };
         let call = async |to: Connection, request| to.topics().purge_topic(request).await;
-        self.ask("deleting the topic", Asked::ToChange, request, call).await.map(drop)
+        self.administer("deleting the topic", Asked::ToChange, request, call).await.map(drop)
     }
 }

@@ -1,6 +1,6 @@
 //! Fencing tokens, which keep an abandoned attempt from taking effect after a later one.
 
-use ottla_proto::ApiError;
+use ottla_proto::{ApiError, FENCING_TOKEN_HEADER};
 use tonic::{Request, Status};
 
 /// Makes one attempt at a change, starting with `token` and repeating it with the coordinator's
@@ -18,6 +18,18 @@ pub(crate) async fn fenced<Q: Clone, A, F: Future<Output = Result<A, Status>>>(
             response => return response,
         }
     }
+}
+
+/// Makes one [`fenced`] attempt at an administrative change, whose token is a header.
+pub(crate) async fn fenced_by_header<Q: Clone, A, F: Future<Output = Result<A, Status>>>(
+    request: Request<Q>,
+    call: impl Fn(Request<Q>) -> F,
+) -> Result<A, Status> {
+    fenced(request, 0, |mut request, token| {
+        request.metadata_mut().insert(FENCING_TOKEN_HEADER, token.into());
+        call(request)
+    })
+    .await
 }
 
 /// Returns the function that makes one [`fenced`] attempt at a call, optionally with a first token.

@@ -16,6 +16,7 @@ impl Admin {
         accept: Vec<v1::PartitionLoss>,
     ) -> Result<v1::AcceptLossResponse, ClientError> {
         let call = async |to: Connection, request| to.topics().accept_loss(request).await;
-        self.ask("accepting a loss", Asked::ToChange, v1::AcceptLossRequest { accept }, call).await
+        self.administer("accepting a loss", Asked::ToChange, v1::AcceptLossRequest { accept }, call)
+            .await
     }
 }

@@ -23,7 +23,8 @@ impl Admin {
         request: v1::CreateMirrorRequest,
     ) -> Result<v1::MirrorCheck, ClientError> {
         let call = async |to: Connection, request| to.mirrors().create_mirror(request).await;
-        let response = self.ask("creating the mirror", Asked::SlowChange, request, call).await?;
+        let response =
+            self.administer("creating the mirror", Asked::SlowChange, request, call).await?;
         response.check.ok_or_else(|| missing("check"))
     }
 
@@ -34,7 +35,7 @@ impl Admin {
     /// Fails with an error such as `UNKNOWN_MIRROR` or `SOURCE_UNAVAILABLE`.
     pub async fn alter_mirror(&self, request: v1::AlterMirrorRequest) -> Result<(), ClientError> {
         let call = async |to: Connection, request| to.mirrors().alter_mirror(request).await;
-        self.ask("changing the mirror", Asked::SlowChange, request, call).await.map(drop)
+        self.administer("changing the mirror", Asked::SlowChange, request, call).await.map(drop)
     }
 
     /// Describes the mirror `name`, or all mirrors if it is empty. Without `all_partitions`, only
@@ -64,7 +65,7 @@ impl Admin {
         request: v1::PromoteMirrorRequest,
     ) -> Result<v1::PromoteMirrorResponse, ClientError> {
         let call = async |to: Connection, request| to.mirrors().promote_mirror(request).await;
-        self.ask("promoting the mirror", Asked::SlowChange, request, call).await
+        self.administer("promoting the mirror", Asked::SlowChange, request, call).await
     }
 
     /// Appends to the source what a partition has received since its promotion, and commits the given
@@ -98,7 +99,7 @@ impl Admin {
     pub async fn delete_mirror(&self, name: &str) -> Result<(), ClientError> {
         let request = v1::DeleteMirrorRequest { name: name.to_owned() };
         let call = async |to: Connection, request| to.mirrors().delete_mirror(request).await;
-        self.ask("deleting the mirror", Asked::ToChange, request, call).await.map(drop)
+        self.administer("deleting the mirror", Asked::ToChange, request, call).await.map(drop)
     }
 
     /// Swaps the roles of this cluster, which has the mirror `name`, and its source `other`, without

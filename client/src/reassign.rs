@@ -49,7 +49,8 @@ impl Admin {
             request_id: request_id(),
         };
         let call = async |to: Connection, request| to.topics().reassign_partitions(request).await;
-        let answer = self.ask("reassigning partitions", Asked::ToChange, request, call).await?;
+        let answer =
+            self.administer("reassigning partitions", Asked::ToChange, request, call).await?;
         let topic = answer.topic.ok_or_else(|| missing("topic"))?;
         Ok(Reassigned { topic, changed: answer.changed })
     }
@@ -69,7 +70,8 @@ impl Admin {
         let (topic, request_id) = (topic.to_owned(), request_id());
         let request = v1::CancelReassignmentsRequest { topic, partitions, request_id };
         let call = async |to: Connection, request| to.topics().cancel_reassignments(request).await;
-        let answer = self.ask("cancelling reassignments", Asked::ToChange, request, call).await?;
+        let answer =
+            self.administer("cancelling reassignments", Asked::ToChange, request, call).await?;
         let topic = answer.topic.ok_or_else(|| missing("topic"))?;
         Ok(Reassigned { topic, changed: answer.cancelled })
     }
@@ -117,7 +119,7 @@ impl Admin {
         let request =
             v1::StartMovesRequest { goal: Some(goal), validate_only, request_id: request_id() };
         let call = async |to: Connection, request| to.cluster().start_moves(request).await;
-        self.ask("starting moves", Asked::ToChange, request, call).await
+        self.administer("starting moves", Asked::ToChange, request, call).await
     }
 
     /// Returns the autopilot's settings, and the moves that are running, planned or blocked.
@@ -142,7 +144,7 @@ impl Admin {
     ) -> Result<(), ClientError> {
         let request = v1::AlterAutopilotRequest { request_id: request_id(), ..request };
         let call = async |to: Connection, request| to.cluster().alter_autopilot(request).await;
-        self.ask("changing the autopilot", Asked::ToChange, request, call).await.map(drop)
+        self.administer("changing the autopilot", Asked::ToChange, request, call).await.map(drop)
     }
 
     async fn reassignments_of(

@@ -23,8 +23,11 @@ impl Admin {
             path: path.to_owned(),
             body: body.to_owned(),
         };
-        let kind = if method == "GET" { Asked::ToTell } else { Asked::ToChange };
         let call = async |to: Connection, request| to.cluster().call_registry(request).await;
-        self.ask("calling the schema registry", kind, request, call).await
+        let what = "calling the schema registry";
+        match method {
+            "GET" => self.ask(what, Asked::ToTell, request, call).await,
+            _ => self.administer(what, Asked::ToChange, request, call).await,
+        }
     }
 }

@@ -85,7 +85,7 @@ impl Admin {
     /// Fails with an error such as `INVALID_CONFIG`.
     pub async fn set_quota(&self, quota: v1::ClientQuota) -> Result<(), ClientError> {
         let call = async |to: Connection, request| to.cluster().set_quota(request).await;
-        self.ask(
+        self.administer(
             "setting the quota",
             Asked::ToChange,
             v1::SetQuotaRequest { quota: Some(quota) },
@@ -114,7 +114,7 @@ impl Admin {
             request_id: request_id(),
         };
         let call = async |to: Connection, request| to.cluster().alter_config(request).await;
-        let answer = self.ask("changing options", Asked::ToChange, request, call).await?;
+        let answer = self.administer("changing options", Asked::ToChange, request, call).await?;
         Ok(answer.options.into_iter().collect())
     }
 }

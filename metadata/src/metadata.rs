@@ -6,8 +6,8 @@
 //! and the broker's registration.
 
 use crate::active_controller::administration::{self, AdminCall};
-use crate::active_controller::client;
 use crate::active_controller::service::ControllerRpc;
+use crate::active_controller::{client, fencing};
 use crate::context::{Context, Way};
 use crate::controller::{
     AlterPartition, IsrProposal, LogSummary, PartitionOutcome, Precondition, ReportLogs,
@@ -25,11 +25,13 @@ use crate::quorum::config::raft_config;
 use crate::quorum::incompatible::Incompatible;
 use crate::quorum::storage::log_files::LogStoreError;
 use crate::quorum::storage::salvage;
+use crate::records::FeatureLevel;
 use crate::scrub::{self, ScrubReport};
 use crate::startup;
 use crate::status::{BrokerStatus, QuorumStatus};
 use futures::future::BoxFuture;
 use ottla_host::DedicatedRuntime;
+use ottla_proto::internal::v1::CheckFenceRequest;
 use ottla_proto::internal::v1::controller_service_server::ControllerServiceServer;
 use ottla_proto::internal::v1::raft_service_server::RaftServiceServer;
 use ottla_proto::v1::{ErrorReason, HealthCondition};
@@ -274,6 +276,22 @@ impl Metadata {
         let mut response = C::response_of(answer).ok_or_else(administration::unknown_answer)?;
         self.context.localize(C::header(&mut response), deadline).await?;
         Ok(response)
+    }
+
+    /// Fences a change of topics' records or offsets like a change of their metadata, if the current
+    /// request has a [fencing token](crate::with_fencing_token).
+    ///
+    /// # Errors
+    ///
+    /// As [`administer`](Self::administer).
+    pub async fn check_fence(&self, topics: &[&str], deadline: Instant) -> Result<(), ApiError> {
+        let is_supported = self.image().feature_level >= FeatureLevel::FENCING_TOKENS;
+        if !is_supported || fencing::current_token().is_none() {
+            return Ok(());
+        }
+        let request =
+            CheckFenceRequest { topics: topics.iter().map(|&name| name.to_owned()).collect() };
+        self.administer(request, deadline).await.map(drop)
     }
 
     fn send(

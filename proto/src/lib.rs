@@ -163,5 +163,8 @@ pub fn url_origin(url: &str) -> String {
 /// of visible ASCII and spaces.
 pub const CLIENT_ID_HEADER: &str = "ottla-client-id";
 
+/// Request header with the fencing token of an administrative change, as a decimal number.
+pub const FENCING_TOKEN_HEADER: &str = "ottla-fencing-token";
+
 /// Longest client id, in bytes: the same limit as for other names.
 pub const MAX_CLIENT_ID_BYTES: usize = 255;

@@ -1,6 +1,7 @@
 //! Requests that arrive late, twice or all at once. Each test sends its requests itself, where a
 //! client would wait for the response.
 
+mod administration;
 mod kafka;
 mod tokens;
 

@@ -3,6 +3,7 @@
 use crate::channel::Connection;
 use crate::client::with_timeout;
 use crate::consumer::types::IsolationLevel;
+use crate::fencing::fenced_by_header;
 use crate::{Client, ClientError};
 use ottla_proto::v1;
 use std::fmt;
@@ -125,8 +126,10 @@ impl Client {
             let timeout_ms = u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX);
             let topic = topic.to_owned();
             let request = v1::DeleteRecordsRequest { topic, partition, before_offset, timeout_ms };
-            let request = with_timeout(request, timeout);
-            async move { connection.log().delete_records(request).await }
+            fenced_by_header(with_timeout(request, timeout), move |request| {
+                let mut log = connection.log();
+                async move { log.delete_records(request).await }
+            })
         };
         let answer = self.ask_leader(&what, topic, partition, self.deadline(), call).await?;
         Ok(answer.into_inner().low_watermark)

@@ -1,6 +1,6 @@
 //! Operators' calls, as the active controller on this node handles them. A new call needs a
-//! line in `calls!`, a member in both messages of `Administer`, and an arm in [`command`] and
-//! in [`answer`].
+//! line in `calls!`, a member in both messages of `Administer`, and an arm in [`command`], in
+//! [`answer`] and in [`fencing::fence_check`].
 //!
 //! A call that changes metadata carries a request id and is executed once
 //! (`controller::requests`). If the client sent none, its node adds one, so that it can ask
@@ -9,7 +9,9 @@
 //!
 //! Not its job: finding the controller (`client`), and decisions (`controller`).
 
-use crate::active_controller::{access_wire, autopilot_calls, autopilot_wire, quiesce, wire};
+use crate::active_controller::{
+    access_wire, autopilot_calls, autopilot_wire, fencing, quiesce, wire,
+};
 use crate::context::Context;
 use crate::context::local_controller::Submitted;
 use crate::controller::{
@@ -45,22 +47,22 @@ pub trait AdminCall {
 }
 
 macro_rules! calls {
-    ($($name:ident: $request:ident => $response:ident;)*) => {
-        $(impl AdminCall for v1::$request {
-            type Response = v1::$response;
+    ($($name:ident: $request:ty => $response:ty;)*) => {
+        $(impl AdminCall for $request {
+            type Response = $response;
 
             fn into_call(self) -> Call {
                 Call::$name(self)
             }
 
-            fn response_of(answer: Answer) -> Option<v1::$response> {
+            fn response_of(answer: Answer) -> Option<$response> {
                 match answer {
                     Answer::$name(response) => Some(response),
                     _ => None,
                 }
             }
 
-            fn header(response: &mut v1::$response) -> &mut Option<v1::ResponseHeader> {
+            fn header(response: &mut $response) -> &mut Option<v1::ResponseHeader> {
                 &mut response.header
             }
         })*
@@ -68,29 +70,31 @@ macro_rules! calls {
 }
 
 calls! {
-    CreateTopic: CreateTopicRequest => CreateTopicResponse;
-    DeleteTopic: DeleteTopicRequest => DeleteTopicResponse;
-    PurgeTopic: PurgeTopicRequest => PurgeTopicResponse;
-    RestoreTopic: RestoreTopicRequest => RestoreTopicResponse;
-    AlterTopicConfig: AlterTopicConfigRequest => AlterTopicConfigResponse;
-    ElectLeader: ElectLeaderRequest => ElectLeaderResponse;
-    AcceptLoss: AcceptLossRequest => AcceptLossResponse;
-    CreatePartitions: CreatePartitionsRequest => CreatePartitionsResponse;
-    DescribeQuorum: DescribeQuorumRequest => DescribeQuorumResponse;
-    AddVoter: AddVoterRequest => AddVoterResponse;
-    RemoveNode: RemoveNodeRequest => RemoveNodeResponse;
-    ReplaceDisk: ReplaceDiskRequest => ReplaceDiskResponse;
-    ReassignPartitions: ReassignPartitionsRequest => ReassignPartitionsResponse;
-    CancelReassignments: CancelReassignmentsRequest => CancelReassignmentsResponse;
-    UpgradeFeatures: UpgradeFeaturesRequest => UpgradeFeaturesResponse;
-    DrainNode: DrainNodeRequest => DrainNodeResponse;
-    DescribeAutopilot: DescribeAutopilotRequest => DescribeAutopilotResponse;
-    AlterAutopilot: AlterAutopilotRequest => AlterAutopilotResponse;
-    StartMoves: StartMovesRequest => StartMovesResponse;
-    AlterConfig: AlterConfigRequest => AlterConfigResponse;
-    AlterUser: AlterUserRequest => AlterUserResponse;
-    DeleteUser: DeleteUserRequest => DeleteUserResponse;
-    AlterAcls: AlterAclsRequest => AlterAclsResponse;
+    CreateTopic: v1::CreateTopicRequest => v1::CreateTopicResponse;
+    DeleteTopic: v1::DeleteTopicRequest => v1::DeleteTopicResponse;
+    PurgeTopic: v1::PurgeTopicRequest => v1::PurgeTopicResponse;
+    RestoreTopic: v1::RestoreTopicRequest => v1::RestoreTopicResponse;
+    AlterTopicConfig: v1::AlterTopicConfigRequest => v1::AlterTopicConfigResponse;
+    ElectLeader: v1::ElectLeaderRequest => v1::ElectLeaderResponse;
+    AcceptLoss: v1::AcceptLossRequest => v1::AcceptLossResponse;
+    CreatePartitions: v1::CreatePartitionsRequest => v1::CreatePartitionsResponse;
+    DescribeQuorum: v1::DescribeQuorumRequest => v1::DescribeQuorumResponse;
+    AddVoter: v1::AddVoterRequest => v1::AddVoterResponse;
+    RemoveNode: v1::RemoveNodeRequest => v1::RemoveNodeResponse;
+    ReplaceDisk: v1::ReplaceDiskRequest => v1::ReplaceDiskResponse;
+    ReassignPartitions: v1::ReassignPartitionsRequest => v1::ReassignPartitionsResponse;
+    CancelReassignments: v1::CancelReassignmentsRequest => v1::CancelReassignmentsResponse;
+    UpgradeFeatures: v1::UpgradeFeaturesRequest => v1::UpgradeFeaturesResponse;
+    DrainNode: v1::DrainNodeRequest => v1::DrainNodeResponse;
+    DescribeAutopilot: v1::DescribeAutopilotRequest => v1::DescribeAutopilotResponse;
+    AlterAutopilot: v1::AlterAutopilotRequest => v1::AlterAutopilotResponse;
+    StartMoves: v1::StartMovesRequest => v1::StartMovesResponse;
+    AlterConfig: v1::AlterConfigRequest => v1::AlterConfigResponse;
+    AlterUser: v1::AlterUserRequest => v1::AlterUserResponse;
+    DeleteUser: v1::DeleteUserRequest => v1::DeleteUserResponse;
+    AlterAcls: v1::AlterAclsRequest => v1::AlterAclsResponse;
+    AlterGroupConfig: internal::AlterGroupConfigRequest => internal::AlterGroupConfigResponse;
+    CheckFence: internal::CheckFenceRequest => internal::CheckFenceResponse;
 }
 
 /// Commands that travel as MessagePack, because they carry metadata records.
@@ -124,35 +128,35 @@ packed_calls! {
     Remote: RemoteCommand => internal::RemoteResponse;
 }
 
-// The gRPC API has no such call, so its messages are internal.
-impl AdminCall for internal::AlterGroupConfigRequest {
-    type Response = internal::AlterGroupConfigResponse;
-
-    fn into_call(self) -> Call {
-        Call::AlterGroupConfig(self)
-    }
-
-    fn response_of(answer: Answer) -> Option<Self::Response> {
-        match answer {
-            Answer::AlterGroupConfig(response) => Some(response),
-            _ => None,
-        }
-    }
-
-    fn header(response: &mut Self::Response) -> &mut Option<v1::ResponseHeader> {
-        &mut response.header
-    }
-}
-
 /// Handles a call with the controller on this node. NOT_CONTROLLER if it is not the active
 /// one.
 pub(crate) async fn decide_here(
     context: &Arc<Context>,
     call: Call,
     precondition: Option<Precondition>,
+    fencing_token: Option<u64>,
 ) -> Result<Answer, ApiError> {
     let context = Arc::clone(context);
+    let check = fencing::fence_check(&call, fencing_token);
+    let fenced = |command| match check.clone() {
+        Some(check) => Command::Fenced(check, Some(Box::new(command))),
+        None => command,
+    };
+    // A call that is not a single command is checked before its first step.
+    let check_fence = || async {
+        let Some(check) = check.clone() else { return Ok(()) };
+        context.local_controller.submit_here(Command::Fenced(check, None)).await.map(drop)
+    };
+    if let Call::AddVoter(_) | Call::RemoveNode(_) | Call::ReplaceDisk(_) | Call::CheckFence(_) =
+        call
+    {
+        check_fence().await?;
+    }
     match call {
+        Call::CheckFence(_) => {
+            let header = Some(context.header(context.image().offset));
+            Ok(Answer::CheckFence(internal::CheckFenceResponse { header }))
+        }
         Call::DescribeQuorum(_) => voters::describe(&context).await.map(Answer::DescribeQuorum),
         Call::AddVoter(request) => voters::add(context, request).await.map(Answer::AddVoter),
         Call::RemoveNode(request) => voters::remove(context, request).await.map(Answer::RemoveNode),
@@ -164,7 +168,8 @@ pub(crate) async fn decide_here(
         }
         Call::StartMoves(request) => {
             let command = requested(&context, Call::StartMoves(request.clone()), precondition)?;
-            autopilot_calls::start_moves(&context, request, command).await.map(Answer::StartMoves)
+            let moves = autopilot_calls::start_moves(&context, request, fenced(command));
+            moves.await.map(Answer::StartMoves)
         }
         call => {
             let _planning = match call {
@@ -181,12 +186,13 @@ pub(crate) async fn decide_here(
             if let Command::Remote(remote) = &mut command
                 && let RemoteCommand::BeginRestore { topics, validate_only } = &mut **remote
             {
+                check_fence().await?;
                 autopilot_calls::begin_restore(&context, std::mem::take(topics), *validate_only)
                     .await?;
                 let header = Some(context.header(context.image().offset));
                 return Ok(Answer::Remote(internal::RemoteResponse { header }));
             }
-            answer(&context, quiesce::submit(&context, command).await?)
+            answer(&context, quiesce::submit(&context, fenced(command)).await?)
         }
     }
 }
@@ -221,6 +227,7 @@ pub(crate) fn request_id(call: &mut Call) -> Option<&mut Bytes> {
         | Call::Remote(_)
         | Call::UpdateDeletedTopic(_)
         | Call::AcceptLoss(_)
+        | Call::CheckFence(_)
         | Call::ReplaceDisk(_) => return None,
     })
 }
@@ -265,6 +272,7 @@ fn command(call: Call, now_ms: i64) -> Result<Command, ApiError> {
         | Call::DescribeQuorum(_)
         | Call::AddVoter(_)
         | Call::RemoveNode(_)
+        | Call::CheckFence(_)
         | Call::ReplaceDisk(_) => return Err(unknown_call()),
         Call::ReassignPartitions(request) => wire::reassign_partitions(request),
         Call::CancelReassignments(request) => wire::cancel_reassignments(request),

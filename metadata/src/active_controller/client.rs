@@ -2,7 +2,7 @@
 //! leader, follows it when it moves, and waits while there is none.
 
 use crate::active_controller::administration::{self, Answer, Call};
-use crate::active_controller::{autopilot, service, wire};
+use crate::active_controller::{autopilot, fencing, service, wire};
 use crate::context::Context;
 use crate::context::controller_connection::{Client, Place, connect};
 use crate::controller::{
@@ -96,12 +96,14 @@ where
                 }
             }
         };
-        if outcome.is_err() {
+        if outcome.as_ref().is_err_and(|error| error.fencing_token().is_none()) {
             context.controller_connection.forget();
         }
         let error = match outcome {
             Err(error) if asks_for_another(&error) => error,
             Err(error) if repeat.allows(&error) => in_doubt.insert(error).clone(),
+            // The fence rejects a repeated call without saying whether it was executed before.
+            Err(error) if error.fencing_token().is_some() => return Err(in_doubt.unwrap_or(error)),
             outcome => return outcome,
         };
         tokio::select! {
@@ -203,14 +205,21 @@ pub(crate) async fn administer(
     {
         *id = RequestId::random().to_wire().into();
     }
+    let fencing_token = fencing::current_token();
     let attempt = |controller| {
         let (call, precondition) = (call.clone(), precondition.clone());
         async move {
             match controller {
-                Reached::Here => administration::decide_here(context, call, precondition).await,
+                Reached::Here => {
+                    administration::decide_here(context, call, precondition, fencing_token).await
+                }
                 Reached::There(mut client) => {
                     let precondition = precondition.map(wire::precondition_to_wire);
-                    let message = internal::AdministerRequest { call: Some(call), precondition };
+                    let message = internal::AdministerRequest {
+                        call: Some(call),
+                        precondition,
+                        fencing_token,
+                    };
                     let mut request = tonic::Request::new(message);
                     request.set_timeout(deadline.saturating_duration_since(Instant::now()));
                     let response = outcome(client.administer(request).await)?;

@@ -9,6 +9,7 @@ pub(crate) mod autopilot;
 mod autopilot_calls;
 mod autopilot_wire;
 pub(crate) mod client;
+pub(crate) mod fencing;
 mod liveness;
 mod quiesce;
 pub(crate) mod run;

@@ -325,10 +325,11 @@ impl ControllerService for ControllerRpc {
         &self,
         request: Request<internal::AdministerRequest>,
     ) -> Result<Response<internal::AdministerResponse>, Status> {
-        let internal::AdministerRequest { call, precondition } = self.accept(request)?;
+        let internal::AdministerRequest { call, precondition, fencing_token } =
+            self.accept(request)?;
         let call = call.ok_or_else(administration::unknown_call)?;
         let precondition = precondition.map(wire::precondition).transpose()?;
-        let answer = Some(administration::decide_here(&self.context, call, precondition).await?);
-        Ok(Response::new(internal::AdministerResponse { answer }))
+        let answer = administration::decide_here(&self.context, call, precondition, fencing_token);
+        Ok(Response::new(internal::AdministerResponse { answer: Some(answer.await?) }))
     }
 }

@@ -133,6 +133,8 @@ pub enum Command {
     /// An operator's command that is executed once, however often it is sent with this id.
     /// Answered like the command itself.
     Requested(Requested),
+    /// Runs the command, if there is one, unless a later request has overtaken it.
+    Fenced(super::FenceCheck, Option<Box<Command>>),
 }
 
 /// A change to a group's options. `None` leaves an option as it is, and `Some(None)` deletes it.

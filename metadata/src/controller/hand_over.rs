@@ -37,6 +37,7 @@ pub fn leaderships_moved_by(image: &Image, command: &Command) -> Vec<Leadership>
         Command::CancelDrain { node_id } => drain::cancel(&mut draft, *node_id),
         Command::Placement(command) => placement::run(&mut draft, command).map(|()| Reply::Done),
         Command::Requested(request) => return leaderships_moved_by(image, &request.command),
+        Command::Fenced(_, Some(command)) => return leaderships_moved_by(image, command),
         _ => return Vec::new(),
     };
     if decided.is_err() {

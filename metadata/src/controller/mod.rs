@@ -27,6 +27,7 @@ mod draft;
 mod drain;
 mod elect;
 mod features;
+mod fence;
 mod group_configs;
 mod hand_over;
 mod heartbeat;
@@ -74,6 +75,7 @@ pub use command::{
     Heartbeat, IsrProposal, PartitionOutcome, PartitionState, PlannedTopic, Reassign,
     RegisterBroker, Reply, ReportLogs, ReportOffline, Requested,
 };
+pub use fence::{FenceCheck, Subject};
 pub use hand_over::{Leadership, leaderships_moved_by};
 pub use log_comparison::{LogCondition, LogSummary, MAX_REPORTED_EPOCHS};
 pub use log_reports::MAX_REPORTED_LOGS;
@@ -95,6 +97,7 @@ pub use voters::{check_removable, check_replaceable};
 use crate::image::Image;
 use crate::records::{FeatureLevels, MetadataRecord};
 use draft::Draft;
+use fence::Fence;
 use log_reports::LogReports;
 use ottla_proto::{ApiError, ClusterIdentity, MetadataOffset, NodeId};
 use sessions::Sessions;
@@ -108,17 +111,18 @@ pub struct ControllerOptions {
     pub session_timeout_ms: u64,
     /// The feature levels that this release supports.
     pub levels: FeatureLevels,
-    /// A random value, used if the cluster has no identity yet.
+    /// A random value, used if the cluster has no identity yet. It also seeds the fence.
     pub new_identity: ClusterIdentity,
 }
 
-/// The active controller. Its only soft state is the broker sessions and the log reports;
+/// The active controller. Its only soft state is the broker sessions, the log reports and the fence;
 /// everything else is in the image.
 #[derive(Clone, Debug)]
 pub struct Controller {
     options: ControllerOptions,
     sessions: Sessions,
     logs: LogReports,
+    fence: Fence,
     follows_restart: bool,
 }
 
@@ -153,7 +157,8 @@ impl Controller {
     #[must_use]
     pub fn activate(options: ControllerOptions, image: &Image, now_ms: u64) -> Self {
         let sessions = Sessions::fresh(image, options.session_timeout_ms, now_ms);
-        Self { options, sessions, logs: LogReports::default(), follows_restart: false }
+        let fence = Fence::new(options.new_identity.0.as_u64_pair().0);
+        Self { options, sessions, logs: LogReports::default(), fence, follows_restart: false }
     }
 
     /// Notes that this node has restarted since the last controller, so that all others may have too.
@@ -283,6 +288,10 @@ impl Controller {
             Command::Mirror(command) => mirrors::run(draft, *command),
             Command::Remote(command) => remote::run(draft, *command),
             Command::Requested(request) => self.request(draft, request, now_ms),
+            Command::Fenced(check, command) => {
+                self.fence.admit(&check)?;
+                command.map_or(Ok(Reply::Done), |command| self.run(draft, *command, now_ms))
+            }
             Command::BalanceLeaders => Ok(balance::give_back(draft)),
         }
     }

@@ -65,6 +65,7 @@ impl Command {
             | Self::AlterAcls(_)
             | Self::Mirror(_)
             | Self::Remote(_)
+            | Self::Fenced(..)
             | Self::Requested(_) => false,
         }
     }

@@ -113,6 +113,7 @@ fn subject(command: &Command) -> Option<String> {
         | Command::Remote(_)
         | Command::UpdateDeletedTopic(_)
         | Command::AcceptLoss(_)
+        | Command::Fenced(..)
         | Command::Requested(_) => return None,
     })
 }

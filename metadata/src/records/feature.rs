@@ -114,6 +114,9 @@ impl FeatureLevel {
     /// From this level on, logs store the checksums of their indexes.
     pub const INDEX_CHECKSUMS: Self = Self(8);
 
+    /// From this level on, every controller checks fencing tokens.
+    pub const FENCING_TOKENS: Self = Self(8);
+
     /// The newest level that this release supports.
     #[expect(clippy::cast_possible_truncation, reason = "a handful")]
     pub const NEWEST: Self = Self(NEWEST_VERSIONS.len() as u16);

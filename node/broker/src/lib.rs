@@ -41,6 +41,7 @@ pub use forward::Routing;
 pub use operation::{Dispatch, MAX_TIMEOUT, Operation, Policy};
 pub use ottla_coordinator::{Guard, is_stale_connection};
 pub use ottla_host::wall_clock_ms as now_ms;
+pub use ottla_metadata::with_fencing_token;
 pub use ottla_mirror::{QUEUE_CONFIG, encode_queue, lag_records as mirror_lag_records};
 pub use peers::{PeerResponse, Peers};
 pub use runtime::{BrokerOptions, BrokerRuntime};

@@ -3,9 +3,9 @@
 use crate::deadline;
 use ottla_broker::auth::{Principal, Session};
 use ottla_broker::clients::Protocol;
-use ottla_broker::{Broker, Dispatch, RequestContext};
+use ottla_broker::{Broker, Dispatch, RequestContext, with_fencing_token};
 use ottla_proto::v1::ErrorReason;
-use ottla_proto::{ApiError, CLIENT_ID_HEADER};
+use ottla_proto::{ApiError, CLIENT_ID_HEADER, FENCING_TOKEN_HEADER};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
@@ -70,8 +70,10 @@ impl Api {
         O: Dispatch<E>,
         E: From<ApiError> + Into<ApiError> + Clone,
     {
+        let token = fencing_token(request.metadata())?;
         let (context, operation) = (self.context(&request), translate(request.into_inner())?);
-        let result = self.broker.call(&context, operation, deadline).await;
+        let result =
+            with_fencing_token(token, self.broker.call(&context, operation, deadline)).await;
         result.map_err(|error| context.redirect(error.into()))
     }
 
@@ -130,3 +132,11 @@ macro_rules! service {
     };
 }
 pub(crate) use service;
+
+fn fencing_token(headers: &tonic::metadata::MetadataMap) -> Result<Option<u64>, ApiError> {
+    let Some(value) = headers.get(FENCING_TOKEN_HEADER) else { return Ok(None) };
+    let token = value.to_str().ok().and_then(|text| text.parse().ok());
+    token.map(Some).ok_or_else(|| {
+        ApiError::invalid(format!("the header `{FENCING_TOKEN_HEADER}` must be a decimal number"))
+    })
+}

@@ -929,10 +929,13 @@ pub struct ReadIndexResponse {
 #[derive(Clone, PartialEq, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct AdministerRequest {
+    /// The client's `ottla-fencing-token` header.
+    #[prost(fixed64, optional, tag = "102")]
+    pub fencing_token: ::core::option::Option<u64>,
     /// As the node got it.
     #[prost(
         oneof = "administer_request::Call",
-        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 26, 27, 28, 11, 12, 13, 30, 31, 32, 40, 50, 80, 70, 71, 72, 14"
+        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 26, 27, 28, 11, 12, 13, 30, 31, 32, 40, 50, 80, 70, 71, 72, 14, 15"
     )]
     pub call: ::core::option::Option<administer_request::Call>,
     /// The metadata from which the node derived the call. The controller rejects the call if that has
@@ -1003,6 +1006,8 @@ pub mod administer_request {
         UpdateDeletedTopic(::prost::bytes::Bytes),
         #[prost(message, tag = "14")]
         AlterGroupConfig(super::AlterGroupConfigRequest),
+        #[prost(message, tag = "15")]
+        CheckFence(super::CheckFenceRequest),
     }
     /// The metadata from which the node derived the call. The controller rejects the call if that has
     /// changed.
@@ -1022,7 +1027,7 @@ pub struct AdministerResponse {
     /// Of the same kind as the call.
     #[prost(
         oneof = "administer_response::Answer",
-        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 26, 27, 28, 11, 12, 13, 30, 31, 32, 40, 50, 80, 70, 71, 72, 14"
+        tags = "1, 2, 3, 4, 10, 20, 21, 22, 23, 24, 25, 26, 27, 28, 11, 12, 13, 30, 31, 32, 40, 50, 80, 70, 71, 72, 14, 15"
     )]
     pub answer: ::core::option::Option<administer_response::Answer>,
 }
@@ -1085,7 +1090,20 @@ pub mod administer_response {
         UpdateDeletedTopic(super::UpdateDeletedTopicResponse),
         #[prost(message, tag = "14")]
         AlterGroupConfig(super::AlterGroupConfigResponse),
+        #[prost(message, tag = "15")]
+        CheckFence(super::CheckFenceResponse),
     }
+}
+/// Checks a fencing token for a change of topics' records or offsets. Changes no metadata.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckFenceRequest {
+    #[prost(string, repeated, tag = "1")]
+    pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CheckFenceResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<super::super::v1::ResponseHeader>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateDeletedTopicResponse {

@@ -7254,6 +7254,11 @@ pub mod topic_service_client {
     /// original response, and the change is applied at most once. Without an ID, a call with an unknown
     /// outcome is not safe to retry. Reads reflect everything committed before the request; a node that
     /// cannot reach a majority returns `CONTROLLER_NOT_AVAILABLE`.
+    ///
+    /// The header `ottla-fencing-token` keeps an abandoned change from taking effect after a later one.
+    /// Start each attempt with 0: the call fails with `INVALID_UPDATE_VERSION`. Repeat it with the
+    /// `fencing_token` from that error's metadata, as often as the error occurs. This also applies to
+    /// changes of nodes, options, users, ACLs, mirrors and schemas, restores and `DeleteRecords`.
     #[derive(Debug, Clone)]
     pub struct TopicServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -7678,6 +7683,11 @@ pub mod topic_service_server {
     /// original response, and the change is applied at most once. Without an ID, a call with an unknown
     /// outcome is not safe to retry. Reads reflect everything committed before the request; a node that
     /// cannot reach a majority returns `CONTROLLER_NOT_AVAILABLE`.
+    ///
+    /// The header `ottla-fencing-token` keeps an abandoned change from taking effect after a later one.
+    /// Start each attempt with 0: the call fails with `INVALID_UPDATE_VERSION`. Repeat it with the
+    /// `fencing_token` from that error's metadata, as often as the error occurs. This also applies to
+    /// changes of nodes, options, users, ACLs, mirrors and schemas, restores and `DeleteRecords`.
     #[derive(Debug)]
     pub struct TopicServiceServer<T> {
         inner: Arc<T>,

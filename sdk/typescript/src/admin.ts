@@ -62,7 +62,11 @@ export class Admin {
     build: (requestId: Buffer) => Request<unknown>,
     signal?: AbortSignal,
   ): Promise<void> {
-    await this.cluster.call(build(randomBytes(16)), { final: "UNKNOWN_TOPIC", signal });
+    const sent = build(randomBytes(16));
+    await this.cluster.callFenced(
+      (token) => ({ ...sent, headers: { "ottla-fencing-token": String(token) } }),
+      { final: "UNKNOWN_TOPIC", signal },
+    );
   }
 
   /** Creates a topic. Omitted values get the cluster's defaults. */

@@ -27,6 +27,7 @@ export interface Request<R> {
   method: DescMethod;
   body: Buffer;
   decode: (response: Buffer) => R;
+  headers?: Record<string, string>;
 }
 
 export interface Stream<I extends DescMessage> {
@@ -122,7 +123,7 @@ export class Transport {
 
   async #start(
     address: string,
-    method: DescMethod,
+    { method, headers: extraHeaders }: Pick<Request<unknown>, "method" | "headers">,
     timeoutMs: number | undefined,
     signal: AbortSignal,
     onMessage: (message: Buffer) => void,
@@ -144,6 +145,7 @@ export class Transport {
       "ottla-client-id": this.settings.clientId.trim(),
       ...(timeoutMs && { "grpc-timeout": `${timeoutMs}m` }),
       ...(login && { authorization: login }),
+      ...extraHeaders,
     };
     const call = connection.start(headers, onMessage);
     const expire = () => call.cancel(noResponse(`${address} did not respond in time`));
@@ -158,19 +160,19 @@ export class Transport {
 
   async call<R>(
     address: string,
-    { method, body, decode }: Request<R>,
+    sent: Request<R>,
     timeoutMs: number,
     signal: AbortSignal,
   ): Promise<R> {
     const responses: Buffer[] = [];
     const wholeMs = Math.max(1, Math.ceil(timeoutMs));
-    const call = await this.#start(address, method, wholeMs, signal, (it) => (responses[0] = it));
-    call.write(body, true);
+    const call = await this.#start(address, sent, wholeMs, signal, (it) => (responses[0] = it));
+    call.write(sent.body, true);
     const error = await call.ended;
     // Node frees a stream late, so its listeners must not retain the response.
     const response = responses.pop();
     if (error || !response) throw error ?? noResponse("the response has no message");
-    return decode(response);
+    return sent.decode(response);
   }
 
   async stream<I extends DescMessage, O extends DescMessage>(
@@ -179,7 +181,7 @@ export class Transport {
     signal: AbortSignal,
     onResponse: (response: MessageShape<O>, stream: Stream<I>) => void,
   ): Promise<Stream<I>> {
-    const call = await this.#start(address, method, undefined, signal, (it) =>
+    const call = await this.#start(address, { method }, undefined, signal, (it) =>
       onResponse(fromBinary<O>(method.output, it), stream),
     );
     const stream: Stream<I> = {

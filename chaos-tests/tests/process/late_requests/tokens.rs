@@ -10,13 +10,15 @@ use tonic::Status;
 const NAME: &str = "ann";
 
 /// Returns the current token, if a call failed because of a stale one.
-fn current_token<T>(result: Result<T, Status>) -> anyhow::Result<u64> {
+pub(super) fn current_token<T>(result: Result<T, Status>) -> anyhow::Result<u64> {
     let status = result.err().context("the request was executed")?;
     ApiError::from_status(&status).fencing_token().with_context(|| status.to_string())
 }
 
 /// Gets a token, as clients do, with a request that has token 0.
-async fn first_token<T>(call: impl AsyncFn(u64) -> Result<T, Status>) -> anyhow::Result<u64> {
+pub(super) async fn first_token<T>(
+    call: impl AsyncFn(u64) -> Result<T, Status>,
+) -> anyhow::Result<u64> {
     let mut token = 0;
     wait_until("a fencing token", async || {
         token = current_token(call(0).await)?;

@@ -62,7 +62,9 @@ async fn serve(
     let mut turn = None;
     loop {
         let snapshot = registry.current(broker, Instant::now(), deadline).await?;
-        let outcome = match decide(call, &request, &snapshot).await? {
+        let decision = decide(call, &request, &snapshot).await?;
+        broker.metadata.check_fence(&[SCHEMAS_TOPIC], deadline).boxed().await?;
+        let outcome = match decision {
             Ok(outcome) if !outcome.records.is_empty() => outcome,
             decision => return Ok(decision),
         };

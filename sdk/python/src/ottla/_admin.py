@@ -54,7 +54,7 @@ class Admin:
 
     async def _change_topic(self, request: Any, kind: type[M]) -> M:
         request.request_id = os.urandom(16)
-        return await self.cluster.call(request, kind, final=["UNKNOWN_TOPIC"])
+        return await self.cluster.call_fenced(request, kind, final=["UNKNOWN_TOPIC"])
 
     async def create_topic(
         self,

@@ -127,6 +127,7 @@ class Cluster:
         *,
         deadline: float | None = None,
         final: Collection[str] = (),
+        token_header: int | None = None,
     ) -> M:
         """Sends an idempotent request to any node, or along `route`. `final` reasons get no retry."""
         deadline = deadline or monotonic() + self.timeout
@@ -139,8 +140,9 @@ class Cluster:
                         address = await route(since) if route else self.next_node()
                         if route:
                             return await self.send_routed(address, request, kind, route, deadline)
+                        timeout = min(limit, deadline - monotonic())
                         return await self.transport.call(
-                            address, request, kind, min(limit, deadline - monotonic())
+                            address, request, kind, timeout, token_header
                         )
                     except OttlaError as error:
                         log.debug("%s to %s failed: %s", request.DESCRIPTOR.name, address, error)
@@ -185,17 +187,23 @@ class Cluster:
 
         Without `token`, the first attempt only fetches one, so it cannot have taken effect.
         """
-        request.fencing_token, in_doubt = token or 0, False
+        in_doubt, has_field = False, "fencing_token" in request.DESCRIPTOR.fields_by_name
         deadline = deadline or monotonic() + self.timeout
         final = [*final, "INVALID_UPDATE_VERSION"]
         while True:
+            # Administrative changes take their token as a header.
+            header = None if has_field else token or 0
+            if has_field:
+                request.fencing_token = token or 0
             try:
-                return await self.call(request, kind, route, deadline=deadline, final=final)
+                return await self.call(
+                    request, kind, route, deadline=deadline, final=final, token_header=header
+                )
             except OttlaError as error:
                 in_doubt = error.indefinite = in_doubt or error.indefinite and token is not None
                 if "fencing_token" not in error.metadata:
                     raise
-                token = request.fencing_token = int(error.metadata["fencing_token"])
+                token = int(error.metadata["fencing_token"])
 
     async def send_routed(
         self, address: str, request: Message, kind: type[M], route: Route, deadline: float

@@ -200,7 +200,14 @@ class Transport:
             headers["authorization"] = f"Basic {pair.decode()}"
         return tuple(headers.items())
 
-    async def call(self, address: str, request: Message, kind: type[M], timeout: float) -> M:
+    async def call(
+        self,
+        address: str,
+        request: Message,
+        kind: type[M],
+        timeout: float,
+        fencing_token: int | None = None,
+    ) -> M:
         method, done = method_of(request), asyncio.Event()
         rpc: Any = self._channel(address, method).unary_unary(method, None, kind.FromString)
         try:
@@ -208,6 +215,8 @@ class Transport:
                 headers = await self._headers()
         except TimeoutError:
             raise AuthenticationError("the token function timed out", retriable=True) from None
+        if fencing_token is not None:
+            headers += (("ottla-fencing-token", str(fencing_token)),)
         # grpcio adds the timeout to `time.time()`, which a test may have frozen.
         skew = realtime() - time.time()
         with _local_failures():

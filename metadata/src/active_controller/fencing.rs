@@ -1,0 +1,65 @@
+//! Carries a client's fencing token to the controller's fence, and names the subjects of each call.
+
+use crate::active_controller::administration::Call;
+use crate::controller::{FenceCheck, RemoteCommand, Subject};
+
+tokio::task_local! {
+    static TOKEN: Option<u64>;
+}
+
+/// Runs a client's request. Every change of metadata that it makes is fenced with `token`, so that
+/// no operation has to opt in.
+pub fn with_fencing_token<F: Future>(
+    token: Option<u64>,
+    request: F,
+) -> impl Future<Output = F::Output> {
+    TOKEN.scope(token, request)
+}
+
+/// Returns the token of the request that this task runs.
+pub(crate) fn current_token() -> Option<u64> {
+    TOKEN.try_get().ok().flatten()
+}
+
+/// Returns `None` for reads, and for the changes that nodes make by themselves.
+pub(crate) fn fence_check(call: &Call, token: Option<u64>) -> Option<FenceCheck> {
+    let topic = |name: &String| Subject::Topic(name.clone());
+    let subjects = match call {
+        Call::DescribeQuorum(_) | Call::DescribeAutopilot(_) => return None,
+        Call::Mirror(_) | Call::Remote(_) | Call::UpdateDeletedTopic(_) if token.is_none() => {
+            return None;
+        }
+        Call::CreateTopic(request) => vec![topic(&request.name)],
+        Call::DeleteTopic(request) => vec![topic(&request.name)],
+        Call::PurgeTopic(request) => vec![topic(&request.name)],
+        Call::RestoreTopic(request) if request.new_name.is_empty() => vec![topic(&request.name)],
+        Call::RestoreTopic(request) => vec![topic(&request.name), topic(&request.new_name)],
+        Call::AlterTopicConfig(request) => vec![topic(&request.name)],
+        Call::CreatePartitions(request) => vec![topic(&request.name)],
+        Call::ElectLeader(request) => vec![topic(&request.topic)],
+        Call::ReassignPartitions(request) => vec![topic(&request.topic)],
+        Call::CancelReassignments(request) => vec![topic(&request.topic)],
+        Call::CheckFence(request) => request.topics.iter().map(topic).collect(),
+        Call::AlterUser(_) | Call::DeleteUser(_) | Call::AlterAcls(_) => vec![Subject::Access],
+        Call::Mirror(_) => vec![Subject::Mirrors],
+        Call::Remote(bytes) => match rmp_serde::from_slice(bytes) {
+            Ok(RemoteCommand::BeginRestore { topics, .. }) => {
+                topics.iter().map(|it| topic(&it.topic.name)).collect()
+            }
+            Ok(RemoteCommand::RestoreRecords(_)) => vec![Subject::Access],
+            _ => vec![Subject::Cluster],
+        },
+        Call::AcceptLoss(_)
+        | Call::AddVoter(_)
+        | Call::RemoveNode(_)
+        | Call::ReplaceDisk(_)
+        | Call::DrainNode(_)
+        | Call::UpgradeFeatures(_)
+        | Call::AlterAutopilot(_)
+        | Call::StartMoves(_)
+        | Call::AlterConfig(_)
+        | Call::AlterGroupConfig(_)
+        | Call::UpdateDeletedTopic(_) => vec![Subject::Cluster],
+    };
+    Some(FenceCheck { subjects, token })
+}
