@@ -225,8 +225,12 @@ impl<'a> Look<'a> {
         let finished = is_whole_log && next_base.is_some() && path == log_path(self.dir, base);
         let point = next_base.is_none().then(|| self.recovery_point()).flatten();
         let recovered = point.as_ref().and_then(RecoveryPoint::sparse_checksums);
-        let checked =
-            verify_checksums(IndexFiles { vfs: self.vfs, log: &path }, (&*file, size), recovered);
+        let checked = verify_checksums(
+            IndexFiles { vfs: self.vfs, log: &path },
+            (&*file, size),
+            recovered,
+            finished,
+        );
         let is_required = finished && !checked.covers_sparse_indexes;
         let mut indexes = Indexes::open(self.vfs, &path, base, is_required, &mut self.problems);
         let aborted =

@@ -156,6 +156,7 @@ impl Segment {
         self.verified_largest_timestamp(vfs, size, interval)?;
         let files = self.index_files(vfs);
         self.with_index(vfs, size, interval, || {
+            self.index.lock().check_lengths(files)?;
             let (offsets, times) = self.index.lock().summaries();
             offsets.verify(files).and_then(|()| times.verify(files))
         })?;

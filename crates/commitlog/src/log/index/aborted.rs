@@ -166,6 +166,7 @@ impl TxnIndex {
             let stored = checksums::read(files, TXN_CHECKSUMS, segment, *size);
             !stored.is_ok_and(|stored| stored.ends_with(&checksums))
         });
+        self.table.check_len(files)?;
         self.table.summary().verify(files)
     }
 

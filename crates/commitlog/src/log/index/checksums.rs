@@ -123,6 +123,7 @@ pub(crate) fn verify_checksums(
     files: IndexFiles<'_>,
     (segment, size): (&dyn VfsFile, u64),
     recovered: Option<&[u8]>,
+    is_sealed: bool,
 ) -> ChecksumReport {
     let mut failures = Vec::new();
     let [sparse, aborted] = [INDEX_CHECKSUMS, TXN_CHECKSUMS].map(|extension| {
@@ -133,13 +134,13 @@ pub(crate) fn verify_checksums(
     if let Some(mut bytes) = sparse.as_deref().or(recovered)
         && Extent::decode(&mut bytes).and_then(|extent| extent.check(segment)).is_ok()
     {
-        failures.extend(verify_table::<OffsetEntry>(files, &mut bytes));
-        failures.extend(verify_table::<TimeEntry>(files, &mut bytes));
+        failures.extend(verify_table::<OffsetEntry>(files, &mut bytes, is_sealed));
+        failures.extend(verify_table::<TimeEntry>(files, &mut bytes, is_sealed));
     }
     if let Some(mut bytes) = aborted.as_deref()
         && Extent::decode(&mut bytes).is_ok()
     {
-        failures.extend(verify_table::<AbortedTxn>(files, &mut bytes));
+        failures.extend(verify_table::<AbortedTxn>(files, &mut bytes, is_sealed));
     }
     ChecksumReport {
         covers_sparse_indexes: sparse.is_some(),
@@ -151,8 +152,12 @@ pub(crate) fn verify_checksums(
 fn verify_table<E: Entry>(
     files: IndexFiles<'_>,
     summary: &mut &[u8],
+    is_sealed: bool,
 ) -> Option<(PathBuf, io::Error)> {
-    let verified = Summary::<E>::decode(summary).and_then(|summary| summary.verify(files));
+    let verified = Summary::<E>::decode(summary).and_then(|summary| {
+        summary.verify(files)?;
+        if is_sealed { summary.check_len(files) } else { Ok(()) }
+    });
     let name = |error: io::Error| {
         if error.kind() == io::ErrorKind::NotFound { mismatch("missing") } else { error }
     };

@@ -246,6 +246,10 @@ impl Index {
         (self.offsets.summary().clone(), self.times.summary().clone())
     }
 
+    pub(in crate::log) fn check_lengths(&self, files: IndexFiles<'_>) -> io::Result<()> {
+        self.offsets.check_len(files).and_then(|()| self.times.check_len(files))
+    }
+
     /// Whether enough entries are in memory for a write.
     pub(in crate::log) fn is_flush_due(&self) -> bool {
         self.offsets.unwritten() >= FLUSH_ENTRIES

@@ -72,6 +72,14 @@ impl<E: Entry> Summary<E> {
         })
     }
 
+    /// Checks that nothing follows the entries. The file must not be written meanwhile.
+    pub(super) fn check_len(&self, files: IndexFiles<'_>) -> io::Result<()> {
+        match file_len::<E>(files)? == self.len_bytes() {
+            true => Ok(()),
+            false => Err(mismatch("the file does not have the length that its checksums cover")),
+        }
+    }
+
     /// Checks every block of the file.
     pub(in crate::log) fn verify(&self, files: IndexFiles<'_>) -> io::Result<()> {
         if self.count == 0 {
@@ -79,6 +87,14 @@ impl<E: Entry> Summary<E> {
         }
         let reader = self.open(files)?;
         (0..reader.blocks()).try_for_each(|block| reader.block(block).map(drop))
+    }
+}
+
+/// A table without entries may have no file.
+fn file_len<E: Entry>(files: IndexFiles<'_>) -> io::Result<u64> {
+    match files.vfs.open_read_only(&files.path(E::EXTENSION)) {
+        Err(error) if error.kind() == NotFound => Ok(0),
+        file => file?.len(),
     }
 }
 
@@ -172,15 +188,10 @@ impl<E: Entry> Table<E> {
         summary: Summary<E>,
         trims: bool,
     ) -> io::Result<Self> {
-        let path = files.path(E::EXTENSION);
-        let len = match files.vfs.open_read_only(&path) {
-            Err(error) if error.kind() == NotFound => 0,
-            file => file?.len()?,
-        };
-        if len > summary.len_bytes() && trims {
-            files.vfs.open(&path)?.set_len(summary.len_bytes())?;
-        } else if len != summary.len_bytes() {
-            return Err(mismatch("the file does not have the length that its checksums cover"));
+        if trims && file_len::<E>(files)? > summary.len_bytes() {
+            files.vfs.open(&files.path(E::EXTENSION))?.set_len(summary.len_bytes())?;
+        } else {
+            summary.check_len(files)?;
         }
         Ok(Self::of(summary))
     }
@@ -197,6 +208,11 @@ impl<E: Entry> Table<E> {
     /// Appends the summary of all entries. Fails if the table is unverified or has unwritten entries.
     pub(super) fn encode_summary(&self, into: &mut Vec<u8>) -> Option<()> {
         self.stored.encode(into).filter(|()| self.unwritten.is_empty())
+    }
+
+    /// Checks the length of the file, unless the next write replaces it.
+    pub(super) fn check_len(&self, files: IndexFiles<'_>) -> io::Result<()> {
+        if self.replaces_file { Ok(()) } else { self.stored.check_len(files) }
     }
 
     pub(super) fn summary(&self) -> &Summary<E> {

@@ -17,6 +17,9 @@ const DAY: i64 = 24 * 60 * 60 * 1000;
 const TODAY: i64 = 10 * DAY;
 const ROUNDS: i32 = 16;
 
+/// Whole entries of every index.
+const EXTENSION: [u8; 408] = [1; 408];
+
 const IDEMPOTENT: i64 = 1;
 const TRANSACTIONAL: i64 = 2;
 
@@ -29,6 +32,7 @@ enum Fault {
     Flip(usize),
     /// Removes this many bytes from the end.
     Shorten(usize),
+    Extend,
     Remove,
     /// Restores the version from an earlier shutdown.
     Revert,
@@ -128,6 +132,7 @@ fn damage(vfs: &SimVfs, name: &str, fault: Fault, older: &Files) {
             bytes.iter_mut().skip(at).take(1).for_each(|it| *it ^= 1 << (at % 8))
         }
         (Fault::Shorten(len), _) => bytes.truncate(bytes.len().saturating_sub(len)),
+        (Fault::Extend, _) => bytes.extend(EXTENSION),
         (Fault::Revert, Some(old)) => bytes.clone_from(old),
         (Fault::Remove | Fault::Revert, _) => return vfs.remove_file(&path).expect("exists"),
     }
@@ -254,7 +259,11 @@ fn faults(config: LogConfig) -> Vec<(String, Fault)> {
         let flips = (0..bytes.len()).step_by(step).chain([9, bytes.len().saturating_sub(2)]);
         // The sizes of index entries.
         let others = [8, 12, 34, usize::MAX].map(Fault::Shorten);
-        let faults = flips.map(Fault::Flip).chain(others).chain([Fault::Remove, Fault::Revert]);
+        let faults = flips.map(Fault::Flip).chain(others).chain([
+            Fault::Extend,
+            Fault::Remove,
+            Fault::Revert,
+        ]);
         Vec::from_iter(faults.map(|fault| (name.clone(), fault)))
     };
     all.into_iter().flat_map(of_file).collect()
@@ -315,7 +324,7 @@ fn every_kind_of_file_is_damaged() {
 fn verify_reports_a_damaged_derived_file_and_the_scrubber_replaces_it() {
     let config = config(true);
     for (name, fault) in faults(config) {
-        if kind_of(&name) == "log" || !matches!(fault, Fault::Flip(_)) {
+        if kind_of(&name) == "log" || !matches!(fault, Fault::Flip(_) | Fault::Extend) {
             continue;
         }
         let Replica { vfs, log } = damaged(config, Moment::Running, |_, _| {});
@@ -328,7 +337,12 @@ fn verify_reports_a_damaged_derived_file_and_the_scrubber_replaces_it() {
             let found = crate::inspect::verify(&vfs, dir(), crate::inspect::Owner::Running);
             Vec::from_iter(found.expect("lists").problems.into_iter().map(|it| it.path))
         };
-        assert!(reported().contains(&dir().join(&name)), "{name} {fault:?}");
+        // The indexes of the last segment may grow while `verify` reads them.
+        let last = intact.keys().rfind(|it| kind_of(it) == "log").expect("a segment");
+        let may_grow = name.starts_with(last.trim_end_matches("log")) && name.ends_with("index");
+        let is_reported = reported().contains(&dir().join(&name));
+        assert!(is_reported || fault == Fault::Extend && may_grow, "{name} {fault:?}");
         assert_eq!((scrub(&log), reported()), (0, vec![]), "{name} {fault:?}");
+        assert!(!files(&vfs).get(&name).is_some_and(|it| it.ends_with(&EXTENSION)), "{name}");
     }
 }
