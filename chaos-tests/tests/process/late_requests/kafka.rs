@@ -46,6 +46,15 @@ fn offset_code(response: &OffsetCommitResponse) -> ErrorCode {
     response.topics[0].partitions[0].error_code
 }
 
+pub(super) async fn commit_without_membership(
+    cluster: &Cluster,
+    topic: &str,
+) -> anyhow::Result<()> {
+    let mut request = commit_request(None, 50);
+    request.topics[0].name = topic.to_owned();
+    commit((cluster, &[1]), &request).await.map(drop)
+}
+
 /// Sends a commit on a new connection. Returns the node that accepted it.
 async fn commit(nodes: (&Cluster, &[u64]), request: &OffsetCommitRequest) -> anyhow::Result<u64> {
     let (response, node) = call(nodes, 9, request, offset_code).await?;

@@ -154,3 +154,40 @@ async fn a_late_delete_spares_a_new_group() -> anyhow::Result<()> {
     current_token(delete(token).await)?;
     Ok(story.client.admin().delete_group(NAME).await?)
 }
+
+/// A member joins, commits and leaves.
+async fn consume_as_member(cluster: &Cluster) -> anyhow::Result<()> {
+    let member_epoch = heartbeat(cluster, None, None).await?;
+    let member_id = Some(NAME.to_owned());
+    let request = v1::CommitOffsetsRequest { member_id, member_epoch, ..Default::default() };
+    commit(cluster, &request, current_token(commit(cluster, &request, 0).await)?).await?;
+    // The group has a member, which is the reason to report.
+    let rejected = commit(cluster, &Default::default(), 0).await.expect_err("not a member");
+    assert_eq!(ApiError::from_status(&rejected).fencing_token(), None);
+    heartbeat(cluster, Some(Departure::Leave(true)), None).await?;
+    Ok(())
+}
+
+#[tokio::test]
+async fn late_deletes_and_commits_spare_the_changes_of_every_other_client() -> anyhow::Result<()> {
+    let Story { cluster, client } = &Story::begin(&[]).await?;
+    let delete = async |token| {
+        let request = v1::DeleteGroupRequest { group: NAME.to_owned(), fencing_token: Some(token) };
+        cluster.group_client(1).expect("a channel").delete_group(request).await
+    };
+    let standalone = v1::CommitOffsetsRequest::default();
+    let offsets = vec![v1::OffsetCommit { topic: TOPIC.to_owned(), ..Default::default() }];
+    for later in ["gRPC", "Kafka", "member", "deletion"] {
+        client.admin().commit_offsets(NAME, offsets.clone()).await?;
+        let token = first_token(&delete).await?;
+        match later {
+            "gRPC" => client.admin().commit_offsets(NAME, offsets.clone()).await?,
+            "Kafka" => super::kafka::commit_without_membership(cluster, TOPIC).await?,
+            "member" => consume_as_member(cluster).await?,
+            _ => client.admin().delete_group(NAME).await?,
+        }
+        current_token(delete(token).await).context(later)?;
+        current_token(commit(cluster, &standalone, token).await).context(later)?;
+    }
+    Ok(())
+}

@@ -119,7 +119,7 @@ impl GroupCoordinator {
     /// Joins, stays in or leaves a group. Also returns the milliseconds until the next heartbeat.
     pub async fn heartbeat(&self, beat: Heartbeat, guard: Guard) -> Result<(HeartbeatAnswer, u32)> {
         self.execute(&beat.group.clone(), move |shard, batch, id| {
-            shard.admit(&[subjects::member(id, &beat.member)], guard)?;
+            shard.admit(id, &subjects::member(id, &beat.member), guard)?;
             let now = shard.now();
             let response = shard.consumer_heartbeat(batch, &beat, now)?;
             shard.current.breaks_silence |= shard.groups.stands_as_silent(&beat);
@@ -138,7 +138,7 @@ impl GroupCoordinator {
         let OffsetCommit { by, commits, guard, client_id } = commit;
         let subjects = subjects::commit(group, by.member_id(), &client_id, &commits);
         self.execute(group, move |shard, batch, id| {
-            shard.admit(&subjects, guard)?;
+            shard.admit(id, &subjects, guard)?;
             let by = match by {
                 CommittedBy::Consumer(it @ (Committer::Member(..) | Committer::Producer)) => it,
                 CommittedBy::Consumer(committer) => {
@@ -164,7 +164,7 @@ impl GroupCoordinator {
         TransactionalCommit { transaction, asked_at }: TransactionalCommit,
     ) -> Result<u64> {
         self.execute(group, move |shard, batch, id| {
-            shard.admit(&[subjects::producer_offsets(transaction.producer_id)], guard)?;
+            shard.admit(id, &subjects::transactional_commit(id, transaction.producer_id), guard)?;
             if !shard.ended.none_since(transaction.producer_id, asked_at) {
                 let message = "the transaction may have ended since it was checked; retry";
                 return Err(ApiError::new(R::CoordinatorNotAvailable, message).into());
@@ -221,6 +221,7 @@ impl GroupCoordinator {
     /// Deletes committed offsets.
     pub async fn delete_offsets(&self, group: &str, of: BTreeSet<PartitionId>) -> Result<()> {
         self.execute(group, move |shard, batch, id| {
+            shard.admit(id, &subjects::offsets(id), Guard::None)?;
             let records = shard.groups.delete_offsets(id, &of);
             Ok(shard.try_apply(batch, &records)?)
         })
@@ -235,6 +236,7 @@ impl GroupCoordinator {
         deleted: Vec<Commit>,
     ) -> Result<()> {
         self.execute(group, move |shard, batch, id| {
+            shard.admit(id, &subjects::offsets(id), Guard::None)?;
             let records = shard.groups.mirror(id, commits, &deleted, shard.now())?;
             shard.try_apply(batch, &records)?;
             if shard.groups.get(id).is_ok_and(|it| it.offsets.is_empty() && it.pending.is_empty())
@@ -251,7 +253,7 @@ impl GroupCoordinator {
     /// Deletes a group that has no members.
     pub async fn delete(&self, group: &str, guard: Guard) -> Result<()> {
         self.execute(group, move |shard, batch, id| {
-            shard.admit(&[subjects::group(id)], guard)?;
+            shard.admit(id, &subjects::deletion(id), guard)?;
             shard.check_not_classic(id)?;
             let records = shard.groups.delete(id)?;
             Ok(shard.try_apply(batch, &records)?)
@@ -307,7 +309,7 @@ impl GroupCoordinator {
         guard: Guard,
     ) -> Result<classic::Joined> {
         self.call(group, move |shard, batch, id, reply| {
-            match shard.admit(subjects::join(id, &join).as_slice(), guard) {
+            match shard.admit(id, &subjects::join(id, &join), guard) {
                 Ok(()) => shard.classic_join(batch, id, join, reply),
                 Err(stale) => batch.respond(reply, Err(stale.into())),
             }

@@ -16,7 +16,7 @@ use super::ended::Ended;
 use super::error::CoordinatorError;
 use super::node_members::{NodeMembers, ShardMembers};
 use super::subjects;
-use crate::fence::{Fence, Guard, Subject};
+use crate::fence::{Fence, Guard};
 use crate::records::{EncodedRecord, UnreadableRecord};
 use crate::runtime::{LeaderLog, Mailbox, Reload, Reply, Shard, WriteBatch, encoded_size};
 use crate::transaction::Marker;
@@ -251,8 +251,24 @@ impl GroupShard {
     }
 
     /// Rejects a request that may be late, or else fences the earlier ones about its subjects.
-    pub(super) fn admit(&mut self, subjects: &[Subject], guard: Guard) -> Result<(), ApiError> {
-        Ok(self.fence.admit(subjects, guard, Instant::now())?)
+    pub(super) fn admit(
+        &mut self,
+        id: &GroupId,
+        subjects: &subjects::Subjects,
+        guard: Guard,
+    ) -> Result<(), ApiError> {
+        // Members would keep fencing a request that is about to be rejected for their sake.
+        let has_members = || {
+            self.classic.members(id) > 0
+                || self.groups.get(id).is_ok_and(|it| !it.members.is_empty())
+        };
+        if !subjects.shared.is_empty() && guard.token().is_some() && !has_members() {
+            self.fence.check(&subjects.shared, guard)?;
+        }
+        let now = Instant::now();
+        self.fence.admit(&subjects.own, guard, now)?;
+        self.fence.record(&subjects.changed, Guard::None, now);
+        Ok(())
     }
 
     /// Sends a result with the batch. A rejection needs a confirmation of leadership.

@@ -9,28 +9,70 @@ use ottla_proto::PartitionId;
 /// and commit on different connections.
 #[derive(Hash)]
 enum Key<'a> {
+    /// Any part of a group.
     Group(&'a str),
-    Member { group: &'a str, member: &'a str },
-    Instance { group: &'a str, instance: &'a str },
-    MemberOffsets { group: &'a str, member: &'a str },
-    StandaloneOffset { group: &'a str, client_id: &'a str, partition: PartitionId },
+    /// All offsets of a group at once.
+    Offsets(&'a str),
+    Offset(&'a str, PartitionId),
+    Member {
+        group: &'a str,
+        member: &'a str,
+    },
+    Instance {
+        group: &'a str,
+        instance: &'a str,
+    },
+    MemberOffsets {
+        group: &'a str,
+        member: &'a str,
+    },
+    StandaloneOffset {
+        group: &'a str,
+        client_id: &'a str,
+        partition: PartitionId,
+    },
     ProducerOffsets(i64),
 }
 
-pub(super) fn group(group: &str) -> Subject {
+/// The subjects of one request.
+#[derive(Default)]
+pub(super) struct Subjects {
+    /// Are changed only by one client and its successors. Every guard is checked against them.
+    pub(super) own: Vec<Subject>,
+    /// Are shared with other clients. Only tokens are checked against them, because being fenced costs
+    /// a Kafka client its connection. Such a request needs a group without members.
+    pub(super) shared: Vec<Subject>,
+    /// The shared subjects that the request changes.
+    pub(super) changed: Vec<Subject>,
+}
+
+fn any_part(group: &str) -> Subject {
     Subject::of(Key::Group(group))
 }
 
-pub(super) fn member(group: &str, member: &str) -> Subject {
-    Subject::of(Key::Member { group, member })
+/// A change that may concern any offset of a group.
+pub(super) fn offsets(group: &str) -> Subjects {
+    let changed = vec![any_part(group), Subject::of(Key::Offsets(group))];
+    Subjects { changed, ..Subjects::default() }
 }
 
-/// Returns `None` for a new dynamic member, which replaces nobody.
-pub(super) fn join(group: &str, join: &Join) -> Option<Subject> {
-    match &*join.member {
-        "" => Some(Subject::of(Key::Instance { group, instance: join.instance_id.as_deref()? })),
-        id => Some(member(group, id)),
+pub(super) fn deletion(group: &str) -> Subjects {
+    Subjects { shared: vec![any_part(group)], ..offsets(group) }
+}
+
+pub(super) fn member(group: &str, member: &str) -> Subjects {
+    let own = vec![Subject::of(Key::Member { group, member })];
+    Subjects { own, changed: vec![any_part(group)], ..Subjects::default() }
+}
+
+pub(super) fn join(group: &str, join: &Join) -> Subjects {
+    if !join.member.is_empty() {
+        return member(group, &join.member);
     }
+    // A new dynamic member replaces nobody.
+    let instance = join.instance_id.as_deref().map(|instance| Key::Instance { group, instance });
+    let own = Vec::from_iter(instance.map(Subject::of));
+    Subjects { own, changed: vec![any_part(group)], ..Subjects::default() }
 }
 
 /// Consumers without membership share a group but not their partitions, so each partition is a
@@ -40,12 +82,22 @@ pub(super) fn commit(
     member: Option<&str>,
     client_id: &str,
     commits: &[Commit],
-) -> Vec<Subject> {
-    let Some(member) = member else {
-        let key = |it: &Commit| Key::StandaloneOffset { group, client_id, partition: it.partition };
-        return commits.iter().map(key).map(Subject::of).collect();
-    };
-    vec![Subject::of(Key::MemberOffsets { group, member })]
+) -> Subjects {
+    if let Some(member) = member {
+        let own = vec![Subject::of(Key::MemberOffsets { group, member })];
+        return Subjects { own, ..offsets(group) };
+    }
+    let own = |it: &Commit| Key::StandaloneOffset { group, client_id, partition: it.partition };
+    let partitions = commits.iter().map(|it| Subject::of(Key::Offset(group, it.partition)));
+    Subjects {
+        own: commits.iter().map(own).map(Subject::of).collect(),
+        shared: partitions.clone().chain([Subject::of(Key::Offsets(group))]).collect(),
+        changed: partitions.chain([any_part(group)]).collect(),
+    }
+}
+
+pub(super) fn transactional_commit(group: &str, producer_id: i64) -> Subjects {
+    Subjects { own: vec![producer_offsets(producer_id)], ..offsets(group) }
 }
 
 pub(super) fn producer_offsets(producer_id: i64) -> Subject {
