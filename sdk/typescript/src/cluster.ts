@@ -147,7 +147,7 @@ export class Cluster {
 
   /**
    * The fencing token keeps an abandoned attempt from taking effect after its retry. Without
-   * `token`, the first attempt only fetches one, so it cannot have taken effect.
+   * `token`, the first attempt fetches one. A node of an earlier release may execute it.
    */
   async callFenced<R>(
     build: (fencingToken: bigint) => Request<R>,
@@ -162,7 +162,7 @@ export class Cluster {
         return await this.call(sent, { ...options, deadline });
       } catch (cause) {
         const error = toError(cause);
-        indefinite ||= error.indefinite && token !== undefined;
+        indefinite ||= error.indefinite;
         if (!error.metadata.fencing_token) throw error.with({ indefinite });
         token = BigInt(error.metadata.fencing_token);
       }

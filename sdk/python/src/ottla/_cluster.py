@@ -185,7 +185,7 @@ class Cluster:
     ) -> M:
         """The fencing token keeps an abandoned attempt from taking effect after its retry.
 
-        Without `token`, the first attempt only fetches one, so it cannot have taken effect.
+        Without `token`, the first attempt fetches one. A node of an earlier release may execute it.
         """
         in_doubt, has_field = False, "fencing_token" in request.DESCRIPTOR.fields_by_name
         deadline = deadline or monotonic() + self.timeout
@@ -200,7 +200,7 @@ class Cluster:
                     request, kind, route, deadline=deadline, final=final, token_header=header
                 )
             except OttlaError as error:
-                in_doubt = error.indefinite = in_doubt or error.indefinite and token is not None
+                in_doubt = error.indefinite = in_doubt or error.indefinite
                 if "fencing_token" not in error.metadata:
                     raise
                 token = int(error.metadata["fencing_token"])
