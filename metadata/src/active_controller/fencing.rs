@@ -1,7 +1,7 @@
 //! Carries a client's fencing token to the controller's fence, and names the subjects of each call.
 
-use crate::active_controller::administration::Call;
 use crate::controller::{FenceCheck, RemoteCommand, Subject};
+use ottla_proto::internal::v1::administer_request::Call;
 
 tokio::task_local! {
     static TOKEN: Option<u64>;
