@@ -77,8 +77,21 @@ pub(super) async fn run(client: &Client, args: &Delete) -> anyhow::Result<()> {
 
 /// False if the user may not see the cluster's health, or a node is slow to report it.
 async fn has_low_disk(client: &Client) -> bool {
-    let health = timeout(Duration::from_secs(3), Box::pin(client.admin().cluster_health())).await;
-    health
+    let health = async {
+        // A denied request would be audited, and listed among the client's errors.
+        let cluster = v1::AclResource {
+            kind: v1::ResourceKind::Cluster.into(),
+            name: ottla_access::CLUSTER_NAME.to_owned(),
+        };
+        let caller = client.admin().describe_caller(vec![cluster]).await.ok()?;
+        caller
+            .rights
+            .first()
+            .filter(|rights| *rights & 1 << v1::AclOperation::Describe as u32 != 0)?;
+        client.admin().cluster_health().await.ok()
+    };
+    timeout(Duration::from_secs(3), Box::pin(health))
+        .await
         .into_iter()
         .flatten()
         .flat_map(|it| it.conditions)

@@ -69,7 +69,12 @@ impl Incoming {
                 Err(error) => {
                     tls.failed.fetch_add(1, Relaxed);
                     let cause = handshake_cause(&error);
-                    if let Some(observe) = observer {
+                    // A client that gave up, for example on a frozen node, has no fault in its settings.
+                    let gave_up = matches!(
+                        error.kind(),
+                        io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe
+                    );
+                    if let Some(observe) = observer.filter(|_| !gave_up) {
                         observe(from, cause.as_ref().unwrap_or(&error.to_string()));
                     }
                     match cause.filter(|cause| tls.failures.admits(cause)) {

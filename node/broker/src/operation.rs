@@ -3,6 +3,7 @@
 use crate::auth::Permission;
 use crate::{Broker, RequestContext};
 use futures::future::BoxFuture;
+use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, reason_name};
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -85,8 +86,11 @@ impl Broker {
         let error: Option<ApiError> = result.as_ref().err().cloned().map(Into::into);
         error.iter().for_each(|error| context.record_error(error));
         if let Some(entry) = audit.entry.take() {
-            // The client only fetched a fencing token, and will repeat the request with it.
-            if error.as_ref().and_then(ApiError::fencing_token).is_none() {
+            // The client will repeat the request, with a fencing token or at another node.
+            let is_repeated = |error: &ApiError| {
+                error.fencing_token().is_some() || error.reason == ErrorReason::NotCoordinator
+            };
+            if !error.as_ref().is_some_and(is_repeated) {
                 call.audit(&entry, error.as_ref());
             }
         }
