@@ -7,7 +7,7 @@ mod tokens;
 
 use anyhow::Context as _;
 use futures::future::{join_all, try_join_all};
-use ottla_chaos::process::{Cluster, ottla, wait_until};
+use ottla_chaos::process::{Cluster, KAFKA_LISTEN, ottla, wait_until};
 use ottla_chaos::transfers;
 use ottla_client::{Client, ClientOptions, HostPort, IsolationLevel};
 use ottla_proto::v1::ErrorReason as R;
@@ -29,7 +29,8 @@ struct Story {
 
 impl Story {
     async fn begin(configs: &[(&str, &str)]) -> anyhow::Result<Self> {
-        let cluster = Cluster::start_with(1, "log_cleaner_backoff_ms = 20\n").await?;
+        let options = format!("log_cleaner_backoff_ms = 20\n{KAFKA_LISTEN}");
+        let cluster = Cluster::start_with(1, &options).await?;
         cluster.create_topic(TOPIC, 1, configs).await?;
         let nodes = HostPort::parse_list(&cluster.bootstrap().join(","))?;
         let client = Client::connect(&nodes, ClientOptions::default()).await?;
