@@ -44,7 +44,7 @@ mod tests;
 
 pub use active_controller::access_wire;
 pub use active_controller::administration::{AdminCall, Call};
-pub use active_controller::fencing::with_fencing_token;
+pub use active_controller::fencing::{fencing_token, with_fencing_token};
 pub use active_controller::service::ControllerRpc;
 pub use active_controller::wire::{listener_to_wire, topic_metadata};
 pub use error::MetadataError;

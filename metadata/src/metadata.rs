@@ -6,8 +6,8 @@
 //! and the broker's registration.
 
 use crate::active_controller::administration::{self, AdminCall};
+use crate::active_controller::client;
 use crate::active_controller::service::ControllerRpc;
-use crate::active_controller::{client, fencing};
 use crate::context::{Context, Way};
 use crate::controller::{
     AlterPartition, IsrProposal, LogSummary, PartitionOutcome, Precondition, ReportLogs,
@@ -278,19 +278,19 @@ impl Metadata {
         Ok(response)
     }
 
-    /// Fences a change of topics' records or offsets like a change of their metadata, if the current
-    /// request has a [fencing token](crate::with_fencing_token).
+    /// Fences a request like a change of metadata, with its [token](crate::with_fencing_token).
     ///
     /// # Errors
     ///
     /// As [`administer`](Self::administer).
-    pub async fn check_fence(&self, topics: &[&str], deadline: Instant) -> Result<(), ApiError> {
-        let is_supported = self.image().feature_level >= FeatureLevel::FENCING_TOKENS;
-        if !is_supported || fencing::current_token().is_none() {
+    pub async fn check_fence(
+        &self,
+        request: CheckFenceRequest,
+        deadline: Instant,
+    ) -> Result<(), ApiError> {
+        if self.image().feature_level < FeatureLevel::FENCING_TOKENS {
             return Ok(());
         }
-        let request =
-            CheckFenceRequest { topics: topics.iter().map(|&name| name.to_owned()).collect() };
         self.administer(request, deadline).await.map(drop)
     }
 

@@ -1,9 +1,9 @@
 //! Requests that arrive late, twice or all at once. Each test sends its requests itself, where a
 //! client would wait for the response.
 
-mod administration;
+pub(crate) mod administration;
 mod kafka;
-mod tokens;
+pub(crate) mod tokens;
 
 use anyhow::Context as _;
 use futures::future::{join_all, try_join_all};

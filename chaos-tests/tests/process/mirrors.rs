@@ -4,6 +4,7 @@
 mod applications;
 mod failback;
 mod following;
+mod late_requests;
 mod promotion;
 mod stops;
 

@@ -205,7 +205,7 @@ pub(crate) async fn administer(
     {
         *id = RequestId::random().to_wire().into();
     }
-    let fencing_token = fencing::current_token();
+    let fencing_token = fencing::fencing_token();
     let attempt = |controller| {
         let (call, precondition) = (call.clone(), precondition.clone());
         async move {

@@ -13,6 +13,7 @@ use futures::future::BoxFuture;
 use ottla_coordinator::Coordinator as _;
 use ottla_coordinator::group::GroupCoordinator;
 use ottla_coordinator::share::ShareCoordinator;
+use ottla_metadata::{fencing_token, with_fencing_token};
 use ottla_mirror::Cluster;
 use ottla_proto::internal::v1::{self as internal, mirror_request::Call as MirrorCall};
 use ottla_proto::v1::{self, ErrorReason as R};
@@ -28,6 +29,7 @@ impl Operation for v1::CreateMirrorRequest {
     type Response = v1::CreateMirrorResponse;
 
     async fn execute(self, Call { broker, deadline, .. }: Call<'_>) -> Result<Self::Response> {
+        check_fence(broker, deadline).await?;
         let check = broker.mirrors.create(&**broker, self, deadline).boxed().await?;
         Ok(v1::CreateMirrorResponse { header: broker.header(), check: Some(check) })
     }
@@ -37,6 +39,7 @@ impl Operation for v1::AlterMirrorRequest {
     type Response = v1::AlterMirrorResponse;
 
     async fn execute(self, Call { broker, deadline, .. }: Call<'_>) -> Result<Self::Response> {
+        check_fence(broker, deadline).await?;
         broker.mirrors.alter(self, deadline).boxed().await?;
         Ok(v1::AlterMirrorResponse { header: broker.header() })
     }
@@ -55,6 +58,7 @@ impl Operation for v1::PromoteMirrorRequest {
     type Response = v1::PromoteMirrorResponse;
 
     async fn execute(self, Call { broker, deadline, .. }: Call<'_>) -> Result<Self::Response> {
+        check_fence(broker, deadline).await?;
         let response = broker.mirrors.promote(&**broker, self, deadline).boxed().await?;
         // So that the caller can write through this node immediately.
         broker.metadata.current_image(deadline).await?;
@@ -66,6 +70,7 @@ impl Operation for v1::DeleteMirrorRequest {
     type Response = v1::DeleteMirrorResponse;
 
     async fn execute(self, Call { broker, deadline, .. }: Call<'_>) -> Result<Self::Response> {
+        check_fence(broker, deadline).await?;
         broker.mirrors.delete(&self.name, deadline).boxed().await?;
         Ok(v1::DeleteMirrorResponse { header: broker.header() })
     }
@@ -99,6 +104,12 @@ impl Operation for v1::RollBackMirrorRequest {
     }
 }
 
+/// A change may first wait for the source, or find nothing to do, so it is also fenced at its start.
+async fn check_fence(broker: &Broker, deadline: Instant) -> Result<()> {
+    let request = internal::CheckFenceRequest { mirrors: true, ..Default::default() };
+    broker.metadata.check_fence(request, deadline).boxed().await
+}
+
 async fn leader_of(call: Call<'_>, topic: &str, index: u32) -> Result<NodeId> {
     let image = call.broker.metadata.current_image(call.deadline).await?;
     let none = || ApiError::new(R::LeaderNotAvailable, format!("{topic}-{index} has no leader"));
@@ -110,7 +121,8 @@ impl Operation for internal::MirrorRequest {
 
     async fn execute(self, Call { broker, deadline, .. }: Call<'_>) -> Result<Self::Response> {
         let call = self.call.ok_or_else(|| ApiError::invalid("unknown mirror call"))?;
-        broker.call_node(broker.node_id, call, deadline).await
+        with_fencing_token(self.fencing_token, broker.call_node(broker.node_id, call, deadline))
+            .await
     }
 }
 
@@ -133,7 +145,9 @@ impl Cluster for Broker {
             let image = self.metadata.image();
             let unknown = || ApiError::new(R::UnknownNode, format!("node {node} is unknown"));
             let peer = image.brokers.get(&node).ok_or_else(unknown)?;
-            let (peer, request) = (address_of(peer), internal::MirrorRequest { call: Some(call) });
+            let request =
+                internal::MirrorRequest { call: Some(call), fencing_token: fencing_token() };
+            let peer = address_of(peer);
             let late =
                 |_| ApiError::new(R::RequestTimedOut, format!("node {node} did not respond"));
             let response = self.peers.mirror(&peer, request, deadline - Instant::now());

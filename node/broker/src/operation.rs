@@ -3,6 +3,7 @@
 use crate::auth::Permission;
 use crate::{Broker, RequestContext};
 use futures::future::BoxFuture;
+use ottla_proto::internal::v1::CheckFenceRequest;
 use ottla_proto::v1::ErrorReason;
 use ottla_proto::{ApiError, reason_name};
 use std::marker::PhantomData;
@@ -54,6 +55,12 @@ impl Call<'_> {
     pub(crate) fn audit(self, entry: &str, error: Option<&ApiError>) {
         let outcome = error.map_or("done", |error| reason_name(error.reason));
         self.broker.authorizer.audit(self.context.principal(), entry, outcome);
+    }
+
+    /// Passes a change of these topics' records or offsets through the controller's fence.
+    pub(crate) async fn check_fence(self, topics: Vec<String>) -> Result<(), ApiError> {
+        let request = CheckFenceRequest { topics, mirrors: false };
+        Box::pin(self.broker.metadata.check_fence(request, self.deadline)).await
     }
 
     /// Runs another operation as part of this one, under its own policy.

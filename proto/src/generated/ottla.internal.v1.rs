@@ -269,6 +269,9 @@ pub mod bucket_node_service_server {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct MirrorRequest {
+    /// The client's `ottla-fencing-token` header.
+    #[prost(fixed64, optional, tag = "7")]
+    pub fencing_token: ::core::option::Option<u64>,
     #[prost(oneof = "mirror_request::Call", tags = "1, 2, 3, 4, 5, 6")]
     pub call: ::core::option::Option<mirror_request::Call>,
 }
@@ -1094,11 +1097,15 @@ pub mod administer_response {
         CheckFence(super::CheckFenceResponse),
     }
 }
-/// Checks a fencing token for a change of topics' records or offsets. Changes no metadata.
+/// Passes a request through the controller's fence. Changes no metadata.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckFenceRequest {
+    /// The topics whose records or offsets the request changes.
     #[prost(string, repeated, tag = "1")]
     pub topics: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether it changes a mirror.
+    #[prost(bool, tag = "2")]
+    pub mirrors: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CheckFenceResponse {

@@ -11,7 +11,7 @@ use ottla_proto::{FENCING_TOKEN_HEADER, v1};
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 
-fn fenced<T>(message: T, token: u64) -> Request<T> {
+pub(crate) fn fenced<T>(message: T, token: u64) -> Request<T> {
     let mut request = Request::new(message);
     request.metadata_mut().insert(FENCING_TOKEN_HEADER, token.into());
     request
@@ -79,6 +79,12 @@ async fn late_requests_delete_no_records_and_no_schema() -> anyhow::Result<()> {
     let token = first_token(&delete_subject).await?;
     let (admin, schema) = (client.admin(), r#"{"schema": "\"string\""}"#);
     assert_eq!(admin.call_registry("POST", "/subjects/orders/versions", schema).await?.status, 200);
+    let token = current_token(delete_subject(token).await)?;
+    // As over REST, this change has no token.
+    let (method, path, body) =
+        ("PUT".to_owned(), "/config".to_owned(), r#"{"compatibility": "FULL"}"#.to_owned());
+    let request = v1::CallRegistryRequest { method, path, body };
+    ClusterServiceClient::new(channel(cluster, 0)).call_registry(request).await?;
     let token = current_token(delete_subject(token).await)?;
     assert_eq!(delete_subject(token).await?.into_inner().status, 200);
     Ok(())

@@ -10,7 +10,7 @@ use tonic::Status;
 const NAME: &str = "ann";
 
 /// Returns the current token, if a call failed because of a stale one.
-pub(super) fn current_token<T>(result: Result<T, Status>) -> anyhow::Result<u64> {
+pub(crate) fn current_token<T>(result: Result<T, Status>) -> anyhow::Result<u64> {
     let status = result.err().context("the request was executed")?;
     ApiError::from_status(&status).fencing_token().with_context(|| status.to_string())
 }
@@ -160,9 +160,10 @@ async fn consume_as_member(cluster: &Cluster) -> anyhow::Result<()> {
     let member_epoch = heartbeat(cluster, None, None).await?;
     let member_id = Some(NAME.to_owned());
     let request = v1::CommitOffsetsRequest { member_id, member_epoch, ..Default::default() };
-    commit(cluster, &request, current_token(commit(cluster, &request, 0).await)?).await?;
+    let token = current_token(commit(cluster, &request, 0).await)?;
+    commit(cluster, &request, token).await?;
     // The group has a member, which is the reason to report.
-    let rejected = commit(cluster, &Default::default(), 0).await.expect_err("not a member");
+    let rejected = commit(cluster, &Default::default(), token).await.expect_err("not a member");
     assert_eq!(ApiError::from_status(&rejected).fencing_token(), None);
     heartbeat(cluster, Some(Departure::Leave(true)), None).await?;
     Ok(())

@@ -94,8 +94,7 @@ impl Operation for v1::RestoreOffsetsRequest {
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let image = call.broker.metadata.current_image(call.deadline).await?;
-        let topics = Vec::from_iter(self.offsets.iter().map(|it| it.topic.as_str()));
-        call.broker.metadata.check_fence(&topics, call.deadline).await?;
+        call.check_fence(self.offsets.iter().map(|it| it.topic.clone()).collect()).await?;
         let mut offsets = Vec::new();
         for v1::OffsetCommit { topic, partition, offset, metadata, .. } in self.offsets {
             let id = partition_of(&image, &topic, partition)?.topic;

@@ -53,7 +53,9 @@ impl Operation for v1::DeleteRecordsRequest {
 
     async fn execute(self, call: Call<'_>) -> Result<Self::Response, ApiError> {
         let Self { topic, partition, before_offset, .. } = self;
-        Box::pin(call.broker.metadata.check_fence(&[&topic], call.deadline)).await?;
+        if ottla_metadata::fencing_token().is_some() {
+            call.check_fence(vec![topic.clone()]).await?;
+        }
         let id = call.broker.catalog().partition_id(&topic, partition);
         if let Some((tier, id)) = call.broker.tier.as_ref().zip(id)
             && let Some(low_watermark) = Box::pin(tier.delete_unrestored(id, before_offset)).await?

@@ -63,7 +63,11 @@ async fn serve(
     loop {
         let snapshot = registry.current(broker, Instant::now(), deadline).await?;
         let decision = decide(call, &request, &snapshot).await?;
-        broker.metadata.check_fence(&[SCHEMAS_TOPIC], deadline).boxed().await?;
+        // A serializer that registers a known schema must not need the controller.
+        let writes = decision.as_ref().is_ok_and(|outcome| !outcome.records.is_empty());
+        if writes || ottla_metadata::fencing_token().is_some() {
+            call.check_fence(vec![SCHEMAS_TOPIC.to_owned()]).await?;
+        }
         let outcome = match decision {
             Ok(outcome) if !outcome.records.is_empty() => outcome,
             decision => return Ok(decision),

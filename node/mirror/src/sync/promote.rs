@@ -9,6 +9,7 @@ use crate::status::Status;
 use ottla_metadata::controller::{MirrorAction, unknown_topic};
 use ottla_metadata::image::Image;
 use ottla_metadata::records::FeatureLevel;
+use ottla_metadata::with_fencing_token;
 use ottla_proto::v1::{self, ErrorReason, MirrorState};
 use ottla_proto::{ApiError, Offset, TopicId};
 use std::collections::BTreeMap;
@@ -140,10 +141,11 @@ pub(crate) async fn planned(
     *promotions += 1;
     snapshot.prepare(link, only.is_none().then_some(&BTreeMap::new())).await?;
     let mut published = Published::new(node.metadata.quorum().term);
-    published.publish(cluster, &snapshot, *promotions).await;
+    // The mirror copies these anyway, so only the promotion itself can be late.
+    with_fencing_token(None, published.publish(cluster, &snapshot, *promotions)).await;
     let mut problems = published.problems;
     if link.settings.options.acls {
-        acls::sync(link, &mut source, &mut problems).await;
+        with_fencing_token(None, acls::sync(link, &mut source, &mut problems)).await;
     }
     if let Some(problem) = problems.into_iter().next() {
         return Err(not_ready(problem));
