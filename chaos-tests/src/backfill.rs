@@ -155,8 +155,10 @@ impl Backfill {
             let found =
                 self.client.offset_of(&self.events, 0, StartPosition::Timestamp(largest)).await?;
             if found != *offset {
-                let start = self.client.offset_of(&self.events, 0, StartPosition::Start).await?;
-                ensure!(start <= *offset, "retention deleted records during the check");
+                // The earliest offset rises only once a deletion is complete, but reads fail earlier.
+                let left = self.read(&self.events, IsolationLevel::ReadUncommitted).await?;
+                let is_left = left.iter().any(|it| it.offset == *offset);
+                ensure!(is_left, "retention deleted records during the check");
                 return Err(WrongResult(format!(
                     "a lookup by time found offset {found}, not {offset}"
                 ))
