@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 const KEYS: u64 = 5;
+const RECOVERY_POINT: &str = "partitions/recovery-point";
 
 /// The topics of one case. Each case has its own, because it deletes records.
 struct Workload {
@@ -84,14 +85,17 @@ impl Workload {
     }
 }
 
-/// Adds a second data directory and a journal volume to the node, and returns them.
+/// Adds a second data directory and a journal volume to the node, and returns them. Also makes it write
+/// recovery points for small logs.
 async fn add_volumes(fixture: &mut Fixture) -> anyhow::Result<[PathBuf; 2]> {
     let [extra, journal] = ["extra", "journal"].map(|name| fixture.cluster.dir().join(name));
     std::fs::create_dir(&journal)?;
     let node = fixture.cluster.node(NODE);
     node.end().await?;
     let config = std::fs::read_to_string(node.config_file())?;
-    let config = format!("extra_data_dirs = [{extra:?}]\njournal_dir = {journal:?}\n{config}");
+    let config = format!(
+        "extra_data_dirs = [{extra:?}]\njournal_dir = {journal:?}\nrecovery_bytes = 65536\n{config}"
+    );
     std::fs::write(node.config_file(), config)?;
     node.format()?;
     fixture.start(&[]).await?;
@@ -118,7 +122,7 @@ fn kind_in(dirs: &[PathBuf], path: &Path, files: &Files) -> String {
     }
 }
 
-/// Returns the kinds that were damaged. With volumes, only the files of directories are.
+/// Returns the kinds that were damaged. With volumes, it omits most that exist without them.
 async fn matrix(is_running: bool, has_volumes: bool) -> anyhow::Result<Vec<String>> {
     let mut fixture = Fixture::new().await?;
     let mut dirs = vec![fixture.data_dir()];
@@ -128,6 +132,7 @@ async fn matrix(is_running: bool, has_volumes: bool) -> anyhow::Result<Vec<Strin
     // The tests of `damage` apply every damage to the files that no result is derived from.
     let cases_for = |kind: &str| match (kind.split_once('/'), has_volumes) {
         (Some(("partitions", _)), false) => Damage::ALL.len(),
+        (Some(_), true) if kind == RECOVERY_POINT => Damage::ALL.len(),
         (Some(_), true) => 0,
         (None, true) if kind.starts_with("journal") || kind.starts_with("partition-") => {
             Damage::ALL.len()
@@ -186,13 +191,17 @@ async fn matrix(is_running: bool, has_volumes: bool) -> anyhow::Result<Vec<Strin
 async fn every_file(is_running: bool) -> anyhow::Result<()> {
     let done = matrix(is_running, false).await?;
     let extensions = ".index .timeindex .indexcrc .txnindex .txncrc .snapshot .log .keys";
-    let names = "recovery-point leader-epoch-checkpoint cleaner-offset-checkpoint";
-    for name in extensions.split(' ').chain(names.split(' ')) {
-        let is_done = |it: &String| it.starts_with("partitions/") && it.ends_with(name);
-        ensure!(done.iter().any(is_done), "no {name} in {done:?}");
+    for name in
+        extensions.split(' ').chain(["leader-epoch-checkpoint", "cleaner-offset-checkpoint"])
+    {
+        ensure!(done.contains(&format!("partitions/{name}")), "no {name} in {done:?}");
     }
+    Ok(())
+}
+
+async fn every_optional_file(is_running: bool) -> anyhow::Result<()> {
     let done = matrix(is_running, true).await?;
-    for name in ["journal-", "journal-volume", "partition-directories"] {
+    for name in ["journal-", "journal-volume", "partition-directories", RECOVERY_POINT] {
         ensure!(done.iter().any(|it| it == name), "no {name} in {done:?}");
     }
     Ok(())
@@ -208,4 +217,16 @@ async fn no_file_of_a_running_leader_changes_a_result() -> anyhow::Result<()> {
 #[ignore = "minutes: .ci/long faults"]
 async fn no_file_of_a_stopped_leader_changes_a_result() -> anyhow::Result<()> {
     every_file(false).await
+}
+
+#[tokio::test]
+#[ignore = "minutes: .ci/long faults"]
+async fn no_optional_file_of_a_running_leader_changes_a_result() -> anyhow::Result<()> {
+    every_optional_file(true).await
+}
+
+#[tokio::test]
+#[ignore = "minutes: .ci/long faults"]
+async fn no_optional_file_of_a_stopped_leader_changes_a_result() -> anyhow::Result<()> {
+    every_optional_file(false).await
 }
