@@ -40,6 +40,9 @@ await run({
       process.exit(1);
     });
     await endOfInput();
+    // While a commit is in flight, close() waits for it and drops the offsets that are queued behind it.
+    const offsets = [...stream.offsetsToCommit.values()];
+    if (offsets.length > 0) await consumer.commit({ offsets });
     await stream.close();
     await consumer.close();
   },
