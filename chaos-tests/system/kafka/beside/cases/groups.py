@@ -169,11 +169,13 @@ def two_members(peer: Peer, version: int) -> None:
     commit(group, topic, "with the assignment", other)
     group.describe("with the assignment")
     unchanged = group.joining(other["MemberId"])
-    peer.ask("the other again, unchanged", "JoinGroup", version, **unchanged)
+    # Like a real client, a member never returns to an older connection, where its join may be late.
+    peer.begin("JoinGroup", version, **unchanged).answer("the other again, unchanged")
     changed = group.joining(other["MemberId"], Protocols=protocols("range", topic="another"))
     waiting = peer.begin("JoinGroup", version, **changed)
     group.until_state("PreparingRebalance")
-    leader = peer.ask("leader again", "JoinGroup", version, **group.joining(leader["MemberId"]))
+    joining = group.joining(leader["MemberId"])
+    leader = peer.begin("JoinGroup", version, **joining).answer("leader again")
     other = waiting.answer("the other again, with another topic")
     synced = peer.begin("SyncGroup", HIGHEST, **known | {"GenerationId": other["GenerationId"]})
     group.assign("once more", leader)
@@ -181,7 +183,8 @@ def two_members(peer: Peer, version: int) -> None:
     leaving = {"MemberId": leader["MemberId"], "Members": [{"MemberId": leader["MemberId"]}]}
     peer.ask("leader leaves", "LeaveGroup", HIGHEST, GroupId=group.name, **leaving)
     group.heartbeat("after the leader left", other)
-    alone = peer.ask("other again", "JoinGroup", version, **group.joining(other["MemberId"]))
+    joining = group.joining(other["MemberId"])
+    alone = peer.begin("JoinGroup", version, **joining).answer("other again")
     group.assign("by the other", alone)
 
 
