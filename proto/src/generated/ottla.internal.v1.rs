@@ -1831,6 +1831,10 @@ pub struct CurrentValue {
     /// The epoch in which it last gained a partition. From feature level 5 on.
     #[prost(uint32, optional, tag = "7")]
     pub gain_epoch: ::core::option::Option<u32>,
+    /// The epoch in which it gained each assigned or revoking partition, in ascending order of topic
+    /// id and partition. Empty if all are `gain_epoch`. From feature level 8 on.
+    #[prost(uint32, repeated, tag = "8")]
+    pub gain_epochs: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionList {

@@ -44,8 +44,8 @@ impl Member {
         mut partitions: impl Iterator<Item = PartitionId>,
     ) -> bool {
         let current = &self.current;
-        current.gain_epoch.is_some_and(|gained| (gained..=current.epoch).contains(&epoch))
-            && partitions.all(|id| current.assigned.contains(&id) || current.revoking.contains(&id))
+        epoch <= current.epoch
+            && partitions.all(|id| current.gain_epochs.get(&id).is_some_and(|at| *at <= epoch))
     }
 
     /// Returns whether another member may take over its instance id. A static member of the classic

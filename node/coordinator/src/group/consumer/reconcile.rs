@@ -27,15 +27,20 @@ pub(super) fn step(
     let keeps: BTreeSet<_> = current.assigned.intersection(target).copied().collect();
     let revoking: BTreeSet<_> =
         current.assigned.difference(target).copied().filter(reads).collect();
+    let gained = |id: &PartitionId| (*id, *current.gain_epochs.get(id).unwrap_or(&current.epoch));
     if !revoking.is_empty() {
-        return CurrentRecord { assigned: keeps, revoking, ..current.clone() };
+        let gain_epochs = keeps.union(&revoking).map(gained).collect();
+        return CurrentRecord { assigned: keeps, revoking, gain_epochs, ..current.clone() };
     }
     let takes = target.iter().copied().filter(|id| is_free(*id));
     let assigned: BTreeSet<_> = keeps.iter().copied().chain(takes).collect();
     CurrentRecord {
         epoch,
         previous_epoch: if current.epoch == epoch { current.previous_epoch } else { current.epoch },
-        gain_epoch: if assigned == keeps { current.gain_epoch } else { Some(epoch) },
+        gain_epochs: assigned
+            .iter()
+            .map(|id| if keeps.contains(id) { gained(id) } else { (*id, epoch) })
+            .collect(),
         assigned,
         revoking: BTreeSet::new(),
         away: false,

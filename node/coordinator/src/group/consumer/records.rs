@@ -94,8 +94,19 @@ pub struct CurrentRecord {
     pub away: bool,
     /// Number of the heartbeat that led here. An earlier one is refused.
     pub sequence: u64,
-    /// The epoch in which it last gained a partition, if known.
-    pub gain_epoch: Option<u32>,
+    /// For each owned partition, an epoch since which the member has owned it. Empty if unknown.
+    pub gain_epochs: BTreeMap<PartitionId, u32>,
+}
+
+impl CurrentRecord {
+    /// Returns the assigned and the revoking partitions, in ascending order.
+    pub(crate) fn owned(&self) -> impl Iterator<Item = PartitionId> {
+        self.assigned.union(&self.revoking).copied()
+    }
+
+    fn last_gain_epoch(&self) -> Option<u32> {
+        self.gain_epochs.values().copied().max()
+    }
 }
 
 /// A committed offset, as it is stored: the next offset to read, the leader epoch of the last
@@ -161,11 +172,17 @@ impl Record {
     /// Encodes it for a cluster at `level`. Fields of later levels exist only in memory until then.
     #[must_use]
     pub fn encode_at(&self, level: FeatureLevel) -> EncodedRecord {
-        if level >= FeatureLevel::KAFKA_PARITY {
+        if level >= FeatureLevel::PARTITION_GAIN_EPOCHS {
             return self.encode();
         }
         let mut older = self.clone();
+        if let Self::Current(_, _, Some(current)) = &mut older
+            && let Some(last) = current.last_gain_epoch()
+        {
+            current.gain_epochs.values_mut().for_each(|epoch| *epoch = last);
+        }
         match &mut older {
+            _ if level >= FeatureLevel::KAFKA_PARITY => {}
             Self::Offset(.., offset) => {
                 *offset = offset
                     .take()
@@ -181,7 +198,7 @@ impl Record {
             Self::Member(_, _, Some(member)) => {
                 (member.session_timeout_ms, member.user) = (None, None)
             }
-            Self::Current(_, _, Some(current)) => current.gain_epoch = None,
+            Self::Current(_, _, Some(current)) => current.gain_epochs.clear(),
             Self::Pending(_, _, Some(pending)) => pending.coordinator_epoch = LeaderEpoch(0),
             _ => {}
         }
@@ -349,6 +366,9 @@ fn decode_member(value: &[u8]) -> Result<MemberRecord, UnreadableRecord> {
 }
 
 fn encode_current(record: &CurrentRecord) -> Vec<u8> {
+    let gain_epoch = record.last_gain_epoch();
+    let epochs = || record.gain_epochs.values().copied();
+    let are_equal = epochs().all(|epoch| Some(epoch) == gain_epoch);
     wire::CurrentValue {
         epoch: record.epoch,
         previous_epoch: record.previous_epoch,
@@ -356,22 +376,26 @@ fn encode_current(record: &CurrentRecord) -> Vec<u8> {
         revoking: lists(&record.revoking),
         away: record.away,
         sequence: record.sequence,
-        gain_epoch: record.gain_epoch,
+        gain_epoch,
+        gain_epochs: if are_equal { Vec::new() } else { epochs().collect() },
     }
     .encode_to_vec()
 }
 
 fn decode_current(value: &[u8]) -> Result<CurrentRecord, UnreadableRecord> {
     let value = wire::CurrentValue::decode(value)?;
-    Ok(CurrentRecord {
+    let mut record = CurrentRecord {
         epoch: value.epoch,
         previous_epoch: value.previous_epoch,
         assigned: partitions(value.assigned)?,
         revoking: partitions(value.revoking)?,
         away: value.away,
         sequence: value.sequence,
-        gain_epoch: value.gain_epoch,
-    })
+        gain_epochs: BTreeMap::new(),
+    };
+    let epochs = value.gain_epochs.into_iter().chain(value.gain_epoch.into_iter().cycle());
+    record.gain_epochs = record.owned().zip(epochs).collect();
+    Ok(record)
 }
 
 fn encode_pending(record: &PendingRecord) -> Vec<u8> {

@@ -40,7 +40,6 @@ pub(crate) fn upgrade(
         };
         let current = CurrentRecord {
             epoch,
-            gain_epoch: Some(epoch),
             assigned: assigned.clone(),
             // A cooperative member may read these until it rejoins without them.
             revoking: subscription.owned,
@@ -59,6 +58,7 @@ pub(crate) fn upgrade(
     // The leader has overruled any claim to a partition that it assigned.
     for (_, member) in &mut members {
         member.current.revoking.retain(|id| taken.insert(*id));
+        member.current.gain_epochs = member.current.owned().map(|id| (id, epoch)).collect();
     }
     groups.upgrade(epoch, members, beat, topics, now)
 }

@@ -1,7 +1,9 @@
 //! Rules that only members on the Kafka port need.
 
 use super::world::{GROUP, World};
+use crate::group::consumer::records::CurrentRecord;
 use crate::group::consumer::{Committer, Departure, GroupOptions, Heartbeat, Record};
+use ottla_metadata::records::FeatureLevel;
 use ottla_proto::PartitionId;
 
 #[test]
@@ -41,6 +43,29 @@ fn an_older_epoch_is_valid_only_for_partitions_that_never_moved() {
     world.calm_down();
     assert!(!owned(&world, first, moved));
     assert!(owned(&world, world.epoch(), moved));
+    assert!(owned(&world, first, kept), "a gain does not concern the other partitions");
+    world.groups = world.taken_over_compacted();
+    assert!(owned(&world, first, kept) && !owned(&world, first, moved));
+}
+
+#[test]
+fn older_feature_levels_store_only_the_last_gain() {
+    let topic = World::new(GroupOptions::default()).topic("t", 2);
+    let [kept, gained] = [0, 1].map(|index| PartitionId { topic, index });
+    let record = |epochs: &[u32]| {
+        let current = CurrentRecord {
+            epoch: 5,
+            assigned: [gained].into(),
+            revoking: [kept].into(),
+            gain_epochs: [kept, gained].into_iter().zip(epochs.iter().copied()).collect(),
+            ..CurrentRecord::default()
+        };
+        Record::Current(GROUP.into(), "a".into(), Some(current))
+    };
+    for (level, epochs) in [(8, &[2, 4][..]), (7, &[4, 4]), (4, &[])] {
+        let (key, value) = record(&[2, 4]).encode_at(FeatureLevel(level));
+        assert_eq!(Record::decode(&key, value.as_deref()).unwrap(), record(epochs), "{level}");
+    }
 }
 
 #[test]
