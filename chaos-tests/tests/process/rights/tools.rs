@@ -52,6 +52,17 @@ async fn a_backup_is_created_and_restored_with_a_login() -> anyhow::Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn deleting_an_own_topic_causes_no_denied_request() -> anyhow::Result<()> {
+    let guarded = Guarded::start().await?;
+    guarded.allow("alice", Operation::All, ResourceKind::Topic, NAME).await?;
+    let mut deletion = ottla(&guarded, &["topic", "delete", NAME])?;
+    run(deletion.env("OTTLA_USER", "alice").env("OTTLA_PASSWORD", PASSWORD), "")?;
+    let log = guarded.cluster.nodes()[0].log()?;
+    assert!(log.contains("DeleteTopicRequest") && !log.contains("refused: "), "{log}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bundle_has_the_metrics_that_its_user_may_read() -> anyhow::Result<()> {
     let guarded = Guarded::start_with("http_tls = \"require\"\n").await?;
     guarded.allow("alice", Operation::All, ResourceKind::Cluster, CLUSTER_NAME).await?;
