@@ -5,8 +5,6 @@ use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::Subcommand;
-use ottla_access::MAX_ACLS_AT_ONCE;
-use ottla_cli::failure::warn;
 use ottla_cli::output::{self, Format, printable, table};
 use ottla_client::{UserChange, v1};
 use serde_json::json;
@@ -41,12 +39,12 @@ Examples:
   ottla user password alice
   ottla user password alice --new-password-file alice.txt")]
     Password(Password),
-    /// Delete a user and end its password sessions immediately. Without --with-acls, its ACLs still
-    /// apply to certificates and tokens with the same name.
+    /// Delete a user and its allow ACLs, and end its password sessions immediately. Deny ACLs are
+    /// kept. Also works for a user that has only ACLs.
     #[command(after_help = "\
 Examples:
   ottla user delete alice
-  ottla user delete alice --with-acls")]
+  ottla user delete alice --keep-acls")]
     Delete(Delete),
 }
 
@@ -80,10 +78,14 @@ pub(crate) struct Delete {
     #[arg(value_name = "USER")]
     name: String,
 
-    /// Also remove the user's allow ACLs; deny ACLs are kept. Works even if the user has no
-    /// password.
+    /// Keep the allow ACLs. They then apply to certificates and tokens with the same name, and to a
+    /// later user with that name.
     #[arg(long)]
-    with_acls: bool,
+    keep_acls: bool,
+
+    /// Remove the allow ACLs, which is the default.
+    #[arg(long = "with-acls", hide = true, conflicts_with = "keep_acls")]
+    _with_acls: bool,
 
     #[command(flatten)]
     connection: Connection,
@@ -106,23 +108,8 @@ pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-async fn delete(Delete { name, with_acls, connection }: Delete) -> anyhow::Result<()> {
-    let admin = connection.client().await?.admin();
-    let mut acls = admin.list_acls().await?;
-    acls.retain(|acl| acl.user == name && acl.permission() == v1::AclPermission::Allow);
-    let removed = if with_acls { acls.len() } else { 0 };
-    // The ACLs go first, so that the command can be repeated after a failure.
-    for chunk in acls[..removed].chunks(MAX_ACLS_AT_ONCE) {
-        admin.alter_acls(Vec::new(), chunk.to_vec()).await?;
-    }
-    match admin.delete_user(&name).await {
-        Err(error) if removed > 0 && error.reason() == Some(v1::ErrorReason::UnknownUser) => {}
-        deleted => deleted?,
-    }
-    if acls.len() > removed {
-        let message = "its ACLs still apply to certificates and tokens; --with-acls removes them";
-        warn(message, connection.format);
-    }
+async fn delete(Delete { name, keep_acls, connection, .. }: Delete) -> anyhow::Result<()> {
+    let removed = connection.client().await?.admin().delete_user_with(&name, keep_acls).await?;
     let text = || format!("deleted user {}", printable(&name));
     Ok(connection.format.print(text, || json!({ "deleted": name, "removed_acls": removed }))?)
 }

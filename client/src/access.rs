@@ -74,15 +74,32 @@ impl Admin {
         answer.user.ok_or_else(|| missing("user"))
     }
 
-    /// Deletes a user. The user's ACLs are kept.
+    /// Deletes a user, and the ACLs that allow it something.
     ///
     /// # Errors
     ///
-    /// Fails with an error such as `UNKNOWN_USER`.
+    /// Fails with an error such as `UNKNOWN_USER`, or if it is the only superuser.
     pub async fn delete_user(&self, name: &str) -> Result<(), ClientError> {
-        let request = v1::DeleteUserRequest { name: name.to_owned(), request_id: request_id() };
+        self.delete_user_with(name, false).await.map(drop)
+    }
+
+    /// Deletes a user, optionally keeping its ACLs. Returns the number of removed ACLs.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`delete_user`](Self::delete_user), or if the controller's release has deleted
+    /// the user but cannot remove its ACLs.
+    pub async fn delete_user_with(&self, name: &str, keep_acls: bool) -> Result<u32, ClientError> {
+        let request =
+            v1::DeleteUserRequest { name: name.to_owned(), request_id: request_id(), keep_acls };
         let call = async |to: Connection, request| to.access().delete_user(request).await;
-        self.administer("deleting the user", Asked::ToChange, request, call).await.map(drop)
+        let response = self.administer("deleting the user", Asked::ToChange, request, call).await?;
+        response.removed_acls.or(keep_acls.then_some(0)).ok_or_else(|| {
+            let message = format!(
+                "user `{name}` is deleted, but a node runs an older release, which keeps ACLs: remove them separately"
+            );
+            ottla_proto::ApiError::new(v1::ErrorReason::FeatureLevelTooLow, message).into()
+        })
     }
 
     /// Lists all users that have a password or are superusers, sorted by name.

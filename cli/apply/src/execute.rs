@@ -85,7 +85,8 @@ async fn send(admin: &Admin, name: &str, step: Step, timeout: Duration) -> Resul
         }
         Step::AlterAcls { add, remove } => _ = admin.alter_acls(add, remove).await?,
         Step::AlterUser(change) => drop(admin.alter_user(name, change).await?),
-        Step::DeleteUser => admin.delete_user(name).await?,
+        // The plan has its own steps for the ACLs.
+        Step::DeleteUser => _ = admin.delete_user_with(name, true).await?,
         Step::SetQuota(rates) => {
             admin
                 .set_quota(v1::ClientQuota {

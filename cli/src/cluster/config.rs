@@ -127,7 +127,7 @@ mod tests {
             let (name, value) = (name.to_owned(), value.map(str::to_owned));
             let (unit, takes) = ("ms".to_owned(), "1 to 9".to_owned());
             let source = source.into();
-            v1::ConfigOption { name, value, source, dynamic, unit, takes, no_effect: false }
+            v1::ConfigOption { name, value, source, dynamic, unit, takes, ..Default::default() }
         };
         let options = [
             option("a", Some("5"), v1::ConfigSource::Node, true),

@@ -67,7 +67,7 @@ const COMMANDS: &[(&str, &str)] = &[
     ("acl check shop write --transactional-id shop-1", "allowed"),
     ("acl list", "shop-"),
     ("acl remove shop write --topic jobs", "removed 1"),
-    ("user delete shop --with-acls --format json", "\"removed_acls\":1"),
+    ("user delete shop --format json", "\"removed_acls\":1"),
     // The cluster is its own source, so a topic that matches is in the way.
     (
         "mirror check --source $KAFKA --source-config client.properties --topics jobs",

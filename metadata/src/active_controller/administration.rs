@@ -277,7 +277,9 @@ fn command(call: Call, now_ms: i64) -> Result<Command, ApiError> {
         Call::ReassignPartitions(request) => wire::reassign_partitions(request),
         Call::CancelReassignments(request) => wire::cancel_reassignments(request),
         Call::AlterUser(request) => access_wire::alter_user(request)?,
-        Call::DeleteUser(request) => Command::DeleteUser { name: request.name },
+        Call::DeleteUser(request) => {
+            Command::DeleteUser { name: request.name, keep_acls: request.keep_acls }
+        }
         Call::AlterAcls(request) => access_wire::alter_acls(request)?,
         Call::PurgeTopic(request) => Command::PurgeTopic(PurgeTopic {
             id: optional_id(&request.topic_id)?,
@@ -377,7 +379,10 @@ fn answer(context: &Context, submitted: Submitted) -> Result<Answer, ApiError> {
             let user = Some(access_wire::user(name, &user));
             Answer::AlterUser(v1::AlterUserResponse { header, user })
         }
-        Reply::UserDeleted => Answer::DeleteUser(v1::DeleteUserResponse { header }),
+        Reply::UserDeleted { removed_acls } => Answer::DeleteUser(v1::DeleteUserResponse {
+            header,
+            removed_acls: removed_acls.try_into().ok(),
+        }),
         Reply::AclsAltered { added, removed } => {
             let (added, removed) = (added as u32, removed as u32);
             Answer::AlterAcls(v1::AlterAclsResponse { header, added, removed })

@@ -3,7 +3,7 @@
 use super::draft::Draft;
 use super::{AlterAcls, AlterUser, Expected, Reply};
 use crate::records::{AclAdded, AclRemoved, DecoyKeyDrawn, FeatureLevel, UserChanged, UserDeleted};
-use ottla_access::{Acl, MAX_ACLS_AT_ONCE, User, check_user_name};
+use ottla_access::{ANYBODY, Acl, MAX_ACLS_AT_ONCE, Permission, User, check_user_name};
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason;
 
@@ -12,6 +12,9 @@ pub const MAX_USERS: usize = 10_000;
 
 /// ACLs of a cluster: each takes about 200 bytes in the image, and as much for decisions.
 pub const MAX_ACLS: usize = 100_000;
+
+/// The removal of this many ACLs fits one entry of the metadata log.
+const MAX_DELETED_ACLS: usize = 10_000;
 
 /// Creates a user or changes it. One without a password and without rights of its own is
 /// nothing to remember, and is deleted.
@@ -43,6 +46,11 @@ pub(super) fn alter_user(draft: &mut Draft, request: &AlterUser) -> Result<Reply
         user.latest = set.keys().next().copied().filter(|_| is_separate);
     }
     user.superuser = superuser.unwrap_or(user.superuser);
+    let loses_login =
+        known.is_some_and(|it| !it.credentials.is_empty() && user.credentials.is_empty());
+    if !user.superuser || loses_login {
+        check_not_last_superuser(draft, name)?;
+    }
     let (is_new, is_known) = (known.is_none_or(|known| **known != user), known.is_some());
     let is_anything = user.is_anything();
     if !is_anything && !is_known {
@@ -61,12 +69,45 @@ pub(super) fn alter_user(draft: &mut Draft, request: &AlterUser) -> Result<Reply
     Ok(Reply::UserAltered { name: name.clone(), user })
 }
 
-pub(super) fn delete_user(draft: &mut Draft, name: &str) -> Result<Reply, ApiError> {
-    if !draft.image().access.users().contains_key(name) {
+/// Deletes a user. Its grants go too, because a later user with that name would inherit them. Its
+/// denials stay, because certificates and tokens can still have the name.
+pub(super) fn delete_user(
+    draft: &mut Draft,
+    name: &str,
+    keep_acls: bool,
+) -> Result<Reply, ApiError> {
+    check_not_last_superuser(draft, name)?;
+    let access = &draft.image().access;
+    let is_removed = |acl: &&Acl| {
+        !keep_acls && name != ANYBODY && acl.user == name && acl.permission == Permission::Allow
+    };
+    let grants = Vec::from_iter(access.acls().iter().map(|acl| &**acl).filter(is_removed).cloned());
+    let (is_known, removed_acls) = (access.users().contains_key(name), grants.len());
+    if !is_known && grants.is_empty() {
         return Err(unknown_user(name));
     }
-    draft.push(UserDeleted { name: name.to_owned() });
-    Ok(Reply::UserDeleted)
+    if removed_acls > MAX_DELETED_ACLS {
+        return Err(ApiError::invalid(format!(
+            "user `{name}` has more than {MAX_DELETED_ACLS} ACLs: remove them first"
+        )));
+    }
+    for acl in grants {
+        draft.push(AclRemoved { acl });
+    }
+    if is_known {
+        draft.push(UserDeleted { name: name.to_owned() });
+    }
+    Ok(Reply::UserDeleted { removed_acls })
+}
+
+fn check_not_last_superuser(draft: &Draft, name: &str) -> Result<(), ApiError> {
+    let superusers = draft.image().access.users().iter().filter(|(_, user)| user.superuser);
+    if superusers.map(|(name, _)| name.as_str()).eq([name]) {
+        return Err(ApiError::invalid(format!(
+            "user `{name}` is the only superuser: create another one first"
+        )));
+    }
+    Ok(())
 }
 
 fn unknown_user(name: &str) -> ApiError {
@@ -111,7 +152,7 @@ pub(super) fn alter_acls(draft: &mut Draft, request: &AlterAcls) -> Result<Reply
 mod tests {
     use super::*;
     use crate::image::Image;
-    use ottla_access::{ANYBODY, Operation, Pattern, Permission, ResourceKind};
+    use ottla_access::{Operation, Pattern, ResourceKind};
 
     #[test]
     fn a_cluster_has_a_limited_number_of_acls() {

@@ -123,7 +123,7 @@ pub enum Command {
     /// Creates or changes a user. Answered by [`Reply::UserAltered`], also if nothing changes.
     AlterUser(AlterUser),
     /// Deletes a user. Answered by [`Reply::UserDeleted`].
-    DeleteUser { name: String },
+    DeleteUser { name: String, keep_acls: bool },
     /// Adds and removes ACLs. Answered by [`Reply::AclsAltered`].
     AlterAcls(AlterAcls),
     /// Changes a mirror. The reply is [`Reply::MirrorChanged`], even if nothing changes.
@@ -482,7 +482,9 @@ pub enum Reply {
         name: String,
         user: User,
     },
-    UserDeleted,
+    UserDeleted {
+        removed_acls: usize,
+    },
     MirrorChanged,
     PlacementChanged,
     /// The requested state of tiered storage holds.

@@ -283,7 +283,7 @@ impl Controller {
             }
             Command::UpgradeFeatures { level } => features::finalise(draft, &self.options, level),
             Command::AlterUser(request) => access::alter_user(draft, &request),
-            Command::DeleteUser { name } => access::delete_user(draft, &name),
+            Command::DeleteUser { name, keep_acls } => access::delete_user(draft, &name, keep_acls),
             Command::AlterAcls(request) => access::alter_acls(draft, &request),
             Command::Mirror(command) => mirrors::run(draft, *command),
             Command::Remote(command) => remote::run(draft, *command),

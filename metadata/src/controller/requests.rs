@@ -92,7 +92,7 @@ fn subject(command: &Command) -> Option<String> {
         Command::Reassign(request) => format!("move partitions of {}", request.topic),
         Command::CancelReassignment(request) => format!("cancel moves of {}", request.topic),
         Command::AlterUser(request) => format!("alter user {}", request.name),
-        Command::DeleteUser { name } => format!("delete user {name}"),
+        Command::DeleteUser { name, .. } => format!("delete user {name}"),
         Command::AlterAcls(request) => {
             format!("add {} ACLs and remove {}", request.add.len(), request.remove.len())
         }
@@ -166,7 +166,7 @@ fn repeated(
         Command::AlterGroupConfig(_) => return Ok(Reply::GroupConfigAltered),
         Command::Placement(_) => return Ok(Reply::PlacementChanged),
         Command::PurgeTopic(_) => return Ok(Reply::TopicPurged),
-        Command::DeleteUser { .. } => return Ok(Reply::UserDeleted),
+        Command::DeleteUser { .. } => return Ok(Reply::UserDeleted { removed_acls: 0 }),
         Command::AlterAcls(AlterAcls { add, remove }) => {
             return Ok(Reply::AclsAltered { added: add.len(), removed: remove.len() });
         }

@@ -75,7 +75,7 @@ export async function access(page, settings) {
       return `Saved user ${values.name}.`;
     });
   const remove = (name) => async () => {
-    if (!(await confirmed(`Delete user ${name}? The user's ACLs are kept.`, "Delete user"))) return;
+    if (!(await confirmed(`Delete user ${name}, and the ACLs that allow it something?`, "Delete user"))) return;
     await change(async () => {
       await call("DeleteUser", { name, request_id: requestId() });
       return `Deleted user ${name}.`;

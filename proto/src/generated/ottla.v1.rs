@@ -1604,7 +1604,7 @@ pub struct ShareGroupOptions {
     #[prost(bool, optional, tag = "6")]
     pub priorities: ::core::option::Option<bool>,
     /// Skips a job if one with the same `ottla-job-id` was sent to its partition within this window.
-    /// Default: 0 ms (off).
+    /// Default: 300,000 ms. 0 disables it.
     #[prost(uint32, optional, tag = "7")]
     pub repeat_window_ms: ::core::option::Option<u32>,
     /// The topic for dead letters; empty drops them. Default: the job's topic plus `-dead`.
@@ -2925,11 +2925,18 @@ pub struct DeleteUserRequest {
     /// A unique 16-byte ID. Retries with the same ID are deduplicated.
     #[prost(bytes = "bytes", tag = "2")]
     pub request_id: ::prost::bytes::Bytes,
+    /// Keeps the ACLs that allow the user something. They then apply to certificates and tokens with
+    /// that name, and to a later user with that name.
+    #[prost(bool, tag = "3")]
+    pub keep_acls: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeleteUserResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
+    /// Absent if the controller's release keeps all ACLs. 0 for a repeated request.
+    #[prost(uint32, optional, tag = "2")]
+    pub removed_acls: ::core::option::Option<u32>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListUsersRequest {}
@@ -3395,7 +3402,7 @@ pub mod access_service_client {
             let path = "/ottla.v1.AccessService/AlterUser";
             crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
-        /// Deletes a user, but not its ACLs.
+        /// Deletes a user, and the ACLs that allow it something. The only superuser cannot be deleted.
         pub async fn delete_user(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteUserRequest>,
@@ -3504,7 +3511,7 @@ pub mod access_service_server {
             tonic::Response<super::AlterUserResponse>,
             tonic::Status,
         >;
-        /// Deletes a user, but not its ACLs.
+        /// Deletes a user, and the ACLs that allow it something. The only superuser cannot be deleted.
         async fn delete_user(
             &self,
             request: tonic::Request<super::DeleteUserRequest>,
@@ -3785,6 +3792,9 @@ pub struct ConfigOption {
     /// Whether the option exists only for compatibility with Kafka. It is listed only if it is set.
     #[prost(bool, tag = "7")]
     pub no_effect: bool,
+    /// For a topic option, the value that applies if the cluster does not set one.
+    #[prost(string, optional, tag = "8")]
+    pub topic_default: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AlterConfigRequest {
@@ -3868,6 +3878,10 @@ pub struct GetClusterInfoResponse {
     /// The coordinators on this node that repeatedly fail to load or write their state.
     #[prost(string, repeated, tag = "15")]
     pub stuck_coordinators: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Drawn at random when the cluster was created, so a replacement with the same name has another.
+    /// Empty below feature level 6.
+    #[prost(string, tag = "16")]
+    pub cluster_identity: ::prost::alloc::string::String,
     /// The state of the responding node's stored data.
     #[prost(message, optional, tag = "30")]
     pub integrity: ::core::option::Option<NodeIntegrity>,
@@ -8412,7 +8426,7 @@ impl Acks {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
 pub enum IsolationLevel {
-    /// Defaults to `READ_UNCOMMITTED`.
+    /// Defaults to `READ_COMMITTED`.
     Unspecified = 0,
     /// Reads all replicated records, including those of open and aborted transactions.
     ReadUncommitted = 1,
@@ -8448,7 +8462,7 @@ pub enum OffsetPosition {
     Unspecified = 0,
     /// The log start offset.
     Earliest = 1,
-    /// The high watermark: one past the last committed record.
+    /// The last stable offset or, with `READ_UNCOMMITTED`, the high watermark.
     Latest = 2,
     /// The first record with a timestamp at or after `timestamp_ms`.
     Timestamp = 3,

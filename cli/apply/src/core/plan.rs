@@ -81,6 +81,8 @@ pub(crate) enum Phase {
     Revoke,
     RemoveDenials,
     Users,
+    /// After their successors exist, because the last superuser cannot be removed.
+    Superusers,
     Caller,
 }
 

@@ -295,7 +295,12 @@ impl Stage {
             }
             // user NAME [new|known] [superuser=true] [sha256] [no-sha256]
             "user" => Command::AlterUser(alter_user(step)),
-            "delete-user" => Command::DeleteUser { name: step.word(1).to_owned() },
+            "delete-user" => {
+                Command::DeleteUser { name: step.word(1).to_owned(), keep_acls: false }
+            }
+            "delete-password" => {
+                Command::DeleteUser { name: step.word(1).to_owned(), keep_acls: true }
+            }
             // acl add|remove USER allow|deny OPERATION TOPIC[..]
             "acl" => {
                 let (acls, none) = (vec![acl(step)], Vec::new());

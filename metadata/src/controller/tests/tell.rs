@@ -185,7 +185,7 @@ impl Stage {
             Ok(Reply::UserAltered { name, user: altered }) => {
                 format!("user {name} {}", user(altered))
             }
-            Ok(Reply::UserDeleted) => "deleted".to_owned(),
+            Ok(Reply::UserDeleted { .. }) => "deleted".to_owned(),
             Ok(Reply::AclsAltered { added, removed }) => {
                 format!("{added} added, {removed} removed")
             }

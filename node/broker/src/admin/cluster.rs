@@ -47,6 +47,7 @@ impl Operation for v1::GetClusterInfoRequest {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             data_directories: broker.replicas.disks().iter().map(directory).collect(),
             feature_level: image.feature_level.0.into(),
+            cluster_identity: image.identity.map(|it| it.to_string()).unwrap_or_default(),
             open_ports: broker.settings.open_ports.clone(),
             warnings: (broker.settings.warnings)(&image)
                 .into_iter()

@@ -72,7 +72,9 @@ pub(super) fn of_cluster(image: &Image) -> Vec<v1::ConfigOption> {
         let OptionEntry { info, value, source, no_effect } = entry;
         // These entries report cluster-wide values as `Topic`.
         let source = if source == TopicSource::Default { S::Default } else { S::Cluster };
-        options.push(v1::ConfigOption { no_effect, ..to_option(info, (Some(value), source)) });
+        let topic_default = info.default.clone();
+        let option = to_option(info, (Some(value), source));
+        options.push(v1::ConfigOption { no_effect, topic_default, ..option });
     }
     sorted(options)
 }
@@ -98,7 +100,7 @@ fn to_option(info: OptionInfo, (value, source): (Option<String>, S)) -> v1::Conf
         dynamic: info.dynamic,
         unit: info.unit.to_owned(),
         takes: info.takes,
-        no_effect: false,
+        ..Default::default()
     }
 }
 

@@ -40,7 +40,13 @@ pub(in crate::core) fn plan(
         Some(new) => alter_account(plan, &mut change, state, new)?,
         None => old.map(|_| Step::DeleteUser),
     };
-    change.steps.extend(step.map(|it| (if is_caller { Phase::Caller } else { Phase::Users }, it)));
+    let was_superuser = old.is_some_and(|it| it.superuser);
+    let phase = match (is_caller, was_superuser) {
+        (true, _) => Phase::Caller,
+        (false, true) => Phase::Superusers,
+        (false, false) => Phase::Users,
+    };
+    change.steps.extend(step.map(|it| (phase, it)));
 
     let deny = if is_caller || name == ANYBODY { Phase::DenyCaller } else { Phase::Deny };
     for (acls, adds, phases) in [
@@ -179,6 +185,8 @@ pub(in crate::core) fn check_lockout(state: &State, declared: &Declared<User>) -
             .find(|it| administers(access, it.0, it.1))
             .map(|it| it.0.clone())
     };
+    let superuser =
+        |access: &Access| access.users().iter().find(|it| it.1.superuser).map(|it| it.0.clone());
     let (user, problem) =
         if caller.has_password && declared.get(&caller.user).is_some_and(|it| it.1.is_none()) {
             (caller.user.clone(), "your own login would be deleted")
@@ -189,6 +197,8 @@ pub(in crate::core) fn check_lockout(state: &State, declared: &Declared<User>) -
             (caller.user.clone(), "you would lose Alter or Describe on the cluster")
         } else if let (Some(last), None) = (administrator(&before), administrator(&after)) {
             (last, "no administrator would remain")
+        } else if let (Some(last), None) = (superuser(&before), superuser(&after)) {
+            (last, "no superuser would remain")
         } else {
             return Ok(());
         };

@@ -15,25 +15,25 @@ _sym_db = _symbol_database.Default()
 from ottla.v1 import types_pb2 as ottla_dot_v1_dot_types__pb2
 
 
-DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1dottla/v1/access_service.proto\x12\x08ottla.v1\x1a\x14ottla/v1/types.proto\"w\n\rScramPassword\x12+\n\tmechanism\x18\x01 \x01(\x0e\x32\x18.ottla.v1.ScramMechanism\x12\x12\n\niterations\x18\x02 \x01(\r\x12\x0c\n\x04salt\x18\x03 \x01(\x0c\x12\x17\n\x0fsalted_password\x18\x04 \x01(\x0c\"\xdd\x01\n\x10\x41lterUserRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12+\n\x08\x65xpected\x18\x02 \x01(\x0e\x32\x19.ottla.v1.UserExpectation\x12*\n\tpasswords\x18\x03 \x03(\x0b\x32\x17.ottla.v1.ScramPassword\x12(\n\x06\x66orget\x18\x04 \x03(\x0e\x32\x18.ottla.v1.ScramMechanism\x12\x16\n\tsuperuser\x18\x05 \x01(\x08H\x00\x88\x01\x01\x12\x12\n\nrequest_id\x18\x06 \x01(\x0c\x42\x0c\n\n_superuser\"[\n\x11\x41lterUserResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x1c\n\x04user\x18\x02 \x01(\x0b\x32\x0e.ottla.v1.User\"W\n\x04User\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tsuperuser\x18\x02 \x01(\x08\x12.\n\x0b\x63redentials\x18\x03 \x03(\x0b\x32\x19.ottla.v1.ScramCredential\"R\n\x0fScramCredential\x12+\n\tmechanism\x18\x01 \x01(\x0e\x32\x18.ottla.v1.ScramMechanism\x12\x12\n\niterations\x18\x02 \x01(\r\"5\n\x11\x44\x65leteUserRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\nrequest_id\x18\x02 \x01(\x0c\">\n\x12\x44\x65leteUserResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\"\x12\n\x10ListUsersRequest\"\\\n\x11ListUsersResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x1d\n\x05users\x18\x02 \x03(\x0b\x32\x0e.ottla.v1.User\"\xd4\x01\n\x03\x41\x63l\x12$\n\x04kind\x18\x01 \x01(\x0e\x32\x16.ottla.v1.ResourceKind\x12\x0c\n\x04name\x18\x02 \x01(\t\x12%\n\x07pattern\x18\x03 \x01(\x0e\x32\x14.ottla.v1.AclPattern\x12\x0c\n\x04user\x18\x04 \x01(\t\x12\x0c\n\x04host\x18\x05 \x01(\t\x12)\n\toperation\x18\x06 \x01(\x0e\x32\x16.ottla.v1.AclOperation\x12+\n\npermission\x18\x07 \x01(\x0e\x32\x17.ottla.v1.AclPermission\"a\n\x10\x41lterAclsRequest\x12\x1a\n\x03\x61\x64\x64\x18\x01 \x03(\x0b\x32\r.ottla.v1.Acl\x12\x1d\n\x06remove\x18\x02 \x03(\x0b\x32\r.ottla.v1.Acl\x12\x12\n\nrequest_id\x18\x03 \x01(\x0c\"]\n\x11\x41lterAclsResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\r\n\x05\x61\x64\x64\x65\x64\x18\x02 \x01(\r\x12\x0f\n\x07removed\x18\x03 \x01(\r\"\x11\n\x0fListAclsRequest\"Y\n\x10ListAclsResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x1b\n\x04\x61\x63ls\x18\x02 \x03(\x0b\x32\r.ottla.v1.Acl\"\x8f\x01\n\x12\x43heckAccessRequest\x12\x0c\n\x04user\x18\x01 \x01(\t\x12\x0c\n\x04host\x18\x02 \x01(\t\x12)\n\toperation\x18\x03 \x01(\x0e\x32\x16.ottla.v1.AclOperation\x12$\n\x04kind\x18\x04 \x01(\x0e\x32\x16.ottla.v1.ResourceKind\x12\x0c\n\x04name\x18\x05 \x01(\t\"\x8a\x01\n\x13\x43heckAccessResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x0f\n\x07\x61llowed\x18\x02 \x01(\x08\x12\x0f\n\x07\x62\x65\x63\x61use\x18\x03 \x01(\t\x12\x1f\n\x03\x61\x63l\x18\x04 \x01(\x0b\x32\r.ottla.v1.AclH\x00\x88\x01\x01\x42\x06\n\x04_acl\"\x15\n\x13\x45xportAccessRequest\"Q\n\x14\x45xportAccessResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x0f\n\x07\x65ntries\x18\x02 \x03(\x0c\"=\n\x13ImportAccessRequest\x12\x0f\n\x07\x65ntries\x18\x01 \x03(\x0c\x12\x15\n\rvalidate_only\x18\x02 \x01(\x08\"T\n\x14ImportAccessResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x12\n\nkept_users\x18\x02 \x03(\t\"A\n\x15\x44\x65scribeCallerRequest\x12(\n\tresources\x18\x01 \x03(\x0b\x32\x15.ottla.v1.AclResource\"A\n\x0b\x41\x63lResource\x12$\n\x04kind\x18\x01 \x01(\x0e\x32\x16.ottla.v1.ResourceKind\x12\x0c\n\x04name\x18\x02 \x01(\t\"\xac\x01\n\x16\x44\x65scribeCallerResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x0c\n\x04user\x18\x02 \x01(\t\x12\x0c\n\x04host\x18\x03 \x01(\t\x12\x0f\n\x07is_node\x18\x04 \x01(\x08\x12\x14\n\x0chas_password\x18\x05 \x01(\x08\x12\x0e\n\x06rights\x18\x06 \x03(\r\x12\x15\n\rfeature_level\x18\x07 \x01(\r*k\n\x0eScramMechanism\x12\x1f\n\x1bSCRAM_MECHANISM_UNSPECIFIED\x10\x00\x12\x1b\n\x17SCRAM_MECHANISM_SHA_256\x10\x01\x12\x1b\n\x17SCRAM_MECHANISM_SHA_512\x10\x02*i\n\x0fUserExpectation\x12 \n\x1cUSER_EXPECTATION_UNSPECIFIED\x10\x00\x12\x18\n\x14USER_EXPECTATION_NEW\x10\x01\x12\x1a\n\x16USER_EXPECTATION_KNOWN\x10\x02*\x9e\x01\n\x0cResourceKind\x12\x1d\n\x19RESOURCE_KIND_UNSPECIFIED\x10\x00\x12\x17\n\x13RESOURCE_KIND_TOPIC\x10\x02\x12\x17\n\x13RESOURCE_KIND_GROUP\x10\x03\x12\x19\n\x15RESOURCE_KIND_CLUSTER\x10\x04\x12\"\n\x1eRESOURCE_KIND_TRANSACTIONAL_ID\x10\x05*\\\n\nAclPattern\x12\x1b\n\x17\x41\x43L_PATTERN_UNSPECIFIED\x10\x00\x12\x17\n\x13\x41\x43L_PATTERN_LITERAL\x10\x03\x12\x18\n\x14\x41\x43L_PATTERN_PREFIXED\x10\x04*\xe9\x02\n\x0c\x41\x63lOperation\x12\x1d\n\x19\x41\x43L_OPERATION_UNSPECIFIED\x10\x00\x12\x15\n\x11\x41\x43L_OPERATION_ALL\x10\x02\x12\x16\n\x12\x41\x43L_OPERATION_READ\x10\x03\x12\x17\n\x13\x41\x43L_OPERATION_WRITE\x10\x04\x12\x18\n\x14\x41\x43L_OPERATION_CREATE\x10\x05\x12\x18\n\x14\x41\x43L_OPERATION_DELETE\x10\x06\x12\x17\n\x13\x41\x43L_OPERATION_ALTER\x10\x07\x12\x1a\n\x16\x41\x43L_OPERATION_DESCRIBE\x10\x08\x12 \n\x1c\x41\x43L_OPERATION_CLUSTER_ACTION\x10\t\x12\"\n\x1e\x41\x43L_OPERATION_DESCRIBE_CONFIGS\x10\n\x12\x1f\n\x1b\x41\x43L_OPERATION_ALTER_CONFIGS\x10\x0b\x12\"\n\x1e\x41\x43L_OPERATION_IDEMPOTENT_WRITE\x10\x0c*b\n\rAclPermission\x12\x1e\n\x1a\x41\x43L_PERMISSION_UNSPECIFIED\x10\x00\x12\x17\n\x13\x41\x43L_PERMISSION_DENY\x10\x02\x12\x18\n\x14\x41\x43L_PERMISSION_ALLOW\x10\x03\x32\xac\x05\n\rAccessService\x12\x44\n\tAlterUser\x12\x1a.ottla.v1.AlterUserRequest\x1a\x1b.ottla.v1.AlterUserResponse\x12G\n\nDeleteUser\x12\x1b.ottla.v1.DeleteUserRequest\x1a\x1c.ottla.v1.DeleteUserResponse\x12\x44\n\tListUsers\x12\x1a.ottla.v1.ListUsersRequest\x1a\x1b.ottla.v1.ListUsersResponse\x12\x44\n\tAlterAcls\x12\x1a.ottla.v1.AlterAclsRequest\x1a\x1b.ottla.v1.AlterAclsResponse\x12M\n\x0c\x45xportAccess\x12\x1d.ottla.v1.ExportAccessRequest\x1a\x1e.ottla.v1.ExportAccessResponse\x12M\n\x0cImportAccess\x12\x1d.ottla.v1.ImportAccessRequest\x1a\x1e.ottla.v1.ImportAccessResponse\x12\x41\n\x08ListAcls\x12\x19.ottla.v1.ListAclsRequest\x1a\x1a.ottla.v1.ListAclsResponse\x12J\n\x0b\x43heckAccess\x12\x1c.ottla.v1.CheckAccessRequest\x1a\x1d.ottla.v1.CheckAccessResponse\x12S\n\x0e\x44\x65scribeCaller\x12\x1f.ottla.v1.DescribeCallerRequest\x1a .ottla.v1.DescribeCallerResponseb\x06proto3')
+DESCRIPTOR = _descriptor_pool.Default().AddSerializedFile(b'\n\x1dottla/v1/access_service.proto\x12\x08ottla.v1\x1a\x14ottla/v1/types.proto\"w\n\rScramPassword\x12+\n\tmechanism\x18\x01 \x01(\x0e\x32\x18.ottla.v1.ScramMechanism\x12\x12\n\niterations\x18\x02 \x01(\r\x12\x0c\n\x04salt\x18\x03 \x01(\x0c\x12\x17\n\x0fsalted_password\x18\x04 \x01(\x0c\"\xdd\x01\n\x10\x41lterUserRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12+\n\x08\x65xpected\x18\x02 \x01(\x0e\x32\x19.ottla.v1.UserExpectation\x12*\n\tpasswords\x18\x03 \x03(\x0b\x32\x17.ottla.v1.ScramPassword\x12(\n\x06\x66orget\x18\x04 \x03(\x0e\x32\x18.ottla.v1.ScramMechanism\x12\x16\n\tsuperuser\x18\x05 \x01(\x08H\x00\x88\x01\x01\x12\x12\n\nrequest_id\x18\x06 \x01(\x0c\x42\x0c\n\n_superuser\"[\n\x11\x41lterUserResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x1c\n\x04user\x18\x02 \x01(\x0b\x32\x0e.ottla.v1.User\"W\n\x04User\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x11\n\tsuperuser\x18\x02 \x01(\x08\x12.\n\x0b\x63redentials\x18\x03 \x03(\x0b\x32\x19.ottla.v1.ScramCredential\"R\n\x0fScramCredential\x12+\n\tmechanism\x18\x01 \x01(\x0e\x32\x18.ottla.v1.ScramMechanism\x12\x12\n\niterations\x18\x02 \x01(\r\"H\n\x11\x44\x65leteUserRequest\x12\x0c\n\x04name\x18\x01 \x01(\t\x12\x12\n\nrequest_id\x18\x02 \x01(\x0c\x12\x11\n\tkeep_acls\x18\x03 \x01(\x08\"j\n\x12\x44\x65leteUserResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x19\n\x0cremoved_acls\x18\x02 \x01(\rH\x00\x88\x01\x01\x42\x0f\n\r_removed_acls\"\x12\n\x10ListUsersRequest\"\\\n\x11ListUsersResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x1d\n\x05users\x18\x02 \x03(\x0b\x32\x0e.ottla.v1.User\"\xd4\x01\n\x03\x41\x63l\x12$\n\x04kind\x18\x01 \x01(\x0e\x32\x16.ottla.v1.ResourceKind\x12\x0c\n\x04name\x18\x02 \x01(\t\x12%\n\x07pattern\x18\x03 \x01(\x0e\x32\x14.ottla.v1.AclPattern\x12\x0c\n\x04user\x18\x04 \x01(\t\x12\x0c\n\x04host\x18\x05 \x01(\t\x12)\n\toperation\x18\x06 \x01(\x0e\x32\x16.ottla.v1.AclOperation\x12+\n\npermission\x18\x07 \x01(\x0e\x32\x17.ottla.v1.AclPermission\"a\n\x10\x41lterAclsRequest\x12\x1a\n\x03\x61\x64\x64\x18\x01 \x03(\x0b\x32\r.ottla.v1.Acl\x12\x1d\n\x06remove\x18\x02 \x03(\x0b\x32\r.ottla.v1.Acl\x12\x12\n\nrequest_id\x18\x03 \x01(\x0c\"]\n\x11\x41lterAclsResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\r\n\x05\x61\x64\x64\x65\x64\x18\x02 \x01(\r\x12\x0f\n\x07removed\x18\x03 \x01(\r\"\x11\n\x0fListAclsRequest\"Y\n\x10ListAclsResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x1b\n\x04\x61\x63ls\x18\x02 \x03(\x0b\x32\r.ottla.v1.Acl\"\x8f\x01\n\x12\x43heckAccessRequest\x12\x0c\n\x04user\x18\x01 \x01(\t\x12\x0c\n\x04host\x18\x02 \x01(\t\x12)\n\toperation\x18\x03 \x01(\x0e\x32\x16.ottla.v1.AclOperation\x12$\n\x04kind\x18\x04 \x01(\x0e\x32\x16.ottla.v1.ResourceKind\x12\x0c\n\x04name\x18\x05 \x01(\t\"\x8a\x01\n\x13\x43heckAccessResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x0f\n\x07\x61llowed\x18\x02 \x01(\x08\x12\x0f\n\x07\x62\x65\x63\x61use\x18\x03 \x01(\t\x12\x1f\n\x03\x61\x63l\x18\x04 \x01(\x0b\x32\r.ottla.v1.AclH\x00\x88\x01\x01\x42\x06\n\x04_acl\"\x15\n\x13\x45xportAccessRequest\"Q\n\x14\x45xportAccessResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x0f\n\x07\x65ntries\x18\x02 \x03(\x0c\"=\n\x13ImportAccessRequest\x12\x0f\n\x07\x65ntries\x18\x01 \x03(\x0c\x12\x15\n\rvalidate_only\x18\x02 \x01(\x08\"T\n\x14ImportAccessResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x12\n\nkept_users\x18\x02 \x03(\t\"A\n\x15\x44\x65scribeCallerRequest\x12(\n\tresources\x18\x01 \x03(\x0b\x32\x15.ottla.v1.AclResource\"A\n\x0b\x41\x63lResource\x12$\n\x04kind\x18\x01 \x01(\x0e\x32\x16.ottla.v1.ResourceKind\x12\x0c\n\x04name\x18\x02 \x01(\t\"\xac\x01\n\x16\x44\x65scribeCallerResponse\x12(\n\x06header\x18\x01 \x01(\x0b\x32\x18.ottla.v1.ResponseHeader\x12\x0c\n\x04user\x18\x02 \x01(\t\x12\x0c\n\x04host\x18\x03 \x01(\t\x12\x0f\n\x07is_node\x18\x04 \x01(\x08\x12\x14\n\x0chas_password\x18\x05 \x01(\x08\x12\x0e\n\x06rights\x18\x06 \x03(\r\x12\x15\n\rfeature_level\x18\x07 \x01(\r*k\n\x0eScramMechanism\x12\x1f\n\x1bSCRAM_MECHANISM_UNSPECIFIED\x10\x00\x12\x1b\n\x17SCRAM_MECHANISM_SHA_256\x10\x01\x12\x1b\n\x17SCRAM_MECHANISM_SHA_512\x10\x02*i\n\x0fUserExpectation\x12 \n\x1cUSER_EXPECTATION_UNSPECIFIED\x10\x00\x12\x18\n\x14USER_EXPECTATION_NEW\x10\x01\x12\x1a\n\x16USER_EXPECTATION_KNOWN\x10\x02*\x9e\x01\n\x0cResourceKind\x12\x1d\n\x19RESOURCE_KIND_UNSPECIFIED\x10\x00\x12\x17\n\x13RESOURCE_KIND_TOPIC\x10\x02\x12\x17\n\x13RESOURCE_KIND_GROUP\x10\x03\x12\x19\n\x15RESOURCE_KIND_CLUSTER\x10\x04\x12\"\n\x1eRESOURCE_KIND_TRANSACTIONAL_ID\x10\x05*\\\n\nAclPattern\x12\x1b\n\x17\x41\x43L_PATTERN_UNSPECIFIED\x10\x00\x12\x17\n\x13\x41\x43L_PATTERN_LITERAL\x10\x03\x12\x18\n\x14\x41\x43L_PATTERN_PREFIXED\x10\x04*\xe9\x02\n\x0c\x41\x63lOperation\x12\x1d\n\x19\x41\x43L_OPERATION_UNSPECIFIED\x10\x00\x12\x15\n\x11\x41\x43L_OPERATION_ALL\x10\x02\x12\x16\n\x12\x41\x43L_OPERATION_READ\x10\x03\x12\x17\n\x13\x41\x43L_OPERATION_WRITE\x10\x04\x12\x18\n\x14\x41\x43L_OPERATION_CREATE\x10\x05\x12\x18\n\x14\x41\x43L_OPERATION_DELETE\x10\x06\x12\x17\n\x13\x41\x43L_OPERATION_ALTER\x10\x07\x12\x1a\n\x16\x41\x43L_OPERATION_DESCRIBE\x10\x08\x12 \n\x1c\x41\x43L_OPERATION_CLUSTER_ACTION\x10\t\x12\"\n\x1e\x41\x43L_OPERATION_DESCRIBE_CONFIGS\x10\n\x12\x1f\n\x1b\x41\x43L_OPERATION_ALTER_CONFIGS\x10\x0b\x12\"\n\x1e\x41\x43L_OPERATION_IDEMPOTENT_WRITE\x10\x0c*b\n\rAclPermission\x12\x1e\n\x1a\x41\x43L_PERMISSION_UNSPECIFIED\x10\x00\x12\x17\n\x13\x41\x43L_PERMISSION_DENY\x10\x02\x12\x18\n\x14\x41\x43L_PERMISSION_ALLOW\x10\x03\x32\xac\x05\n\rAccessService\x12\x44\n\tAlterUser\x12\x1a.ottla.v1.AlterUserRequest\x1a\x1b.ottla.v1.AlterUserResponse\x12G\n\nDeleteUser\x12\x1b.ottla.v1.DeleteUserRequest\x1a\x1c.ottla.v1.DeleteUserResponse\x12\x44\n\tListUsers\x12\x1a.ottla.v1.ListUsersRequest\x1a\x1b.ottla.v1.ListUsersResponse\x12\x44\n\tAlterAcls\x12\x1a.ottla.v1.AlterAclsRequest\x1a\x1b.ottla.v1.AlterAclsResponse\x12M\n\x0c\x45xportAccess\x12\x1d.ottla.v1.ExportAccessRequest\x1a\x1e.ottla.v1.ExportAccessResponse\x12M\n\x0cImportAccess\x12\x1d.ottla.v1.ImportAccessRequest\x1a\x1e.ottla.v1.ImportAccessResponse\x12\x41\n\x08ListAcls\x12\x19.ottla.v1.ListAclsRequest\x1a\x1a.ottla.v1.ListAclsResponse\x12J\n\x0b\x43heckAccess\x12\x1c.ottla.v1.CheckAccessRequest\x1a\x1d.ottla.v1.CheckAccessResponse\x12S\n\x0e\x44\x65scribeCaller\x12\x1f.ottla.v1.DescribeCallerRequest\x1a .ottla.v1.DescribeCallerResponseb\x06proto3')
 
 _globals = globals()
 _builder.BuildMessageAndEnumDescriptors(DESCRIPTOR, _globals)
 _builder.BuildTopDescriptorsAndMessages(DESCRIPTOR, 'ottla.v1.access_service_pb2', _globals)
 if _descriptor._USE_C_DESCRIPTORS == False:
   DESCRIPTOR._options = None
-  _globals['_SCRAMMECHANISM']._serialized_start=2279
-  _globals['_SCRAMMECHANISM']._serialized_end=2386
-  _globals['_USEREXPECTATION']._serialized_start=2388
-  _globals['_USEREXPECTATION']._serialized_end=2493
-  _globals['_RESOURCEKIND']._serialized_start=2496
-  _globals['_RESOURCEKIND']._serialized_end=2654
-  _globals['_ACLPATTERN']._serialized_start=2656
-  _globals['_ACLPATTERN']._serialized_end=2748
-  _globals['_ACLOPERATION']._serialized_start=2751
-  _globals['_ACLOPERATION']._serialized_end=3112
-  _globals['_ACLPERMISSION']._serialized_start=3114
-  _globals['_ACLPERMISSION']._serialized_end=3212
+  _globals['_SCRAMMECHANISM']._serialized_start=2342
+  _globals['_SCRAMMECHANISM']._serialized_end=2449
+  _globals['_USEREXPECTATION']._serialized_start=2451
+  _globals['_USEREXPECTATION']._serialized_end=2556
+  _globals['_RESOURCEKIND']._serialized_start=2559
+  _globals['_RESOURCEKIND']._serialized_end=2717
+  _globals['_ACLPATTERN']._serialized_start=2719
+  _globals['_ACLPATTERN']._serialized_end=2811
+  _globals['_ACLOPERATION']._serialized_start=2814
+  _globals['_ACLOPERATION']._serialized_end=3175
+  _globals['_ACLPERMISSION']._serialized_start=3177
+  _globals['_ACLPERMISSION']._serialized_end=3275
   _globals['_SCRAMPASSWORD']._serialized_start=65
   _globals['_SCRAMPASSWORD']._serialized_end=184
   _globals['_ALTERUSERREQUEST']._serialized_start=187
@@ -45,41 +45,41 @@ if _descriptor._USE_C_DESCRIPTORS == False:
   _globals['_SCRAMCREDENTIAL']._serialized_start=592
   _globals['_SCRAMCREDENTIAL']._serialized_end=674
   _globals['_DELETEUSERREQUEST']._serialized_start=676
-  _globals['_DELETEUSERREQUEST']._serialized_end=729
-  _globals['_DELETEUSERRESPONSE']._serialized_start=731
-  _globals['_DELETEUSERRESPONSE']._serialized_end=793
-  _globals['_LISTUSERSREQUEST']._serialized_start=795
-  _globals['_LISTUSERSREQUEST']._serialized_end=813
-  _globals['_LISTUSERSRESPONSE']._serialized_start=815
-  _globals['_LISTUSERSRESPONSE']._serialized_end=907
-  _globals['_ACL']._serialized_start=910
-  _globals['_ACL']._serialized_end=1122
-  _globals['_ALTERACLSREQUEST']._serialized_start=1124
-  _globals['_ALTERACLSREQUEST']._serialized_end=1221
-  _globals['_ALTERACLSRESPONSE']._serialized_start=1223
-  _globals['_ALTERACLSRESPONSE']._serialized_end=1316
-  _globals['_LISTACLSREQUEST']._serialized_start=1318
-  _globals['_LISTACLSREQUEST']._serialized_end=1335
-  _globals['_LISTACLSRESPONSE']._serialized_start=1337
-  _globals['_LISTACLSRESPONSE']._serialized_end=1426
-  _globals['_CHECKACCESSREQUEST']._serialized_start=1429
-  _globals['_CHECKACCESSREQUEST']._serialized_end=1572
-  _globals['_CHECKACCESSRESPONSE']._serialized_start=1575
-  _globals['_CHECKACCESSRESPONSE']._serialized_end=1713
-  _globals['_EXPORTACCESSREQUEST']._serialized_start=1715
-  _globals['_EXPORTACCESSREQUEST']._serialized_end=1736
-  _globals['_EXPORTACCESSRESPONSE']._serialized_start=1738
-  _globals['_EXPORTACCESSRESPONSE']._serialized_end=1819
-  _globals['_IMPORTACCESSREQUEST']._serialized_start=1821
-  _globals['_IMPORTACCESSREQUEST']._serialized_end=1882
-  _globals['_IMPORTACCESSRESPONSE']._serialized_start=1884
-  _globals['_IMPORTACCESSRESPONSE']._serialized_end=1968
-  _globals['_DESCRIBECALLERREQUEST']._serialized_start=1970
-  _globals['_DESCRIBECALLERREQUEST']._serialized_end=2035
-  _globals['_ACLRESOURCE']._serialized_start=2037
-  _globals['_ACLRESOURCE']._serialized_end=2102
-  _globals['_DESCRIBECALLERRESPONSE']._serialized_start=2105
-  _globals['_DESCRIBECALLERRESPONSE']._serialized_end=2277
-  _globals['_ACCESSSERVICE']._serialized_start=3215
-  _globals['_ACCESSSERVICE']._serialized_end=3899
+  _globals['_DELETEUSERREQUEST']._serialized_end=748
+  _globals['_DELETEUSERRESPONSE']._serialized_start=750
+  _globals['_DELETEUSERRESPONSE']._serialized_end=856
+  _globals['_LISTUSERSREQUEST']._serialized_start=858
+  _globals['_LISTUSERSREQUEST']._serialized_end=876
+  _globals['_LISTUSERSRESPONSE']._serialized_start=878
+  _globals['_LISTUSERSRESPONSE']._serialized_end=970
+  _globals['_ACL']._serialized_start=973
+  _globals['_ACL']._serialized_end=1185
+  _globals['_ALTERACLSREQUEST']._serialized_start=1187
+  _globals['_ALTERACLSREQUEST']._serialized_end=1284
+  _globals['_ALTERACLSRESPONSE']._serialized_start=1286
+  _globals['_ALTERACLSRESPONSE']._serialized_end=1379
+  _globals['_LISTACLSREQUEST']._serialized_start=1381
+  _globals['_LISTACLSREQUEST']._serialized_end=1398
+  _globals['_LISTACLSRESPONSE']._serialized_start=1400
+  _globals['_LISTACLSRESPONSE']._serialized_end=1489
+  _globals['_CHECKACCESSREQUEST']._serialized_start=1492
+  _globals['_CHECKACCESSREQUEST']._serialized_end=1635
+  _globals['_CHECKACCESSRESPONSE']._serialized_start=1638
+  _globals['_CHECKACCESSRESPONSE']._serialized_end=1776
+  _globals['_EXPORTACCESSREQUEST']._serialized_start=1778
+  _globals['_EXPORTACCESSREQUEST']._serialized_end=1799
+  _globals['_EXPORTACCESSRESPONSE']._serialized_start=1801
+  _globals['_EXPORTACCESSRESPONSE']._serialized_end=1882
+  _globals['_IMPORTACCESSREQUEST']._serialized_start=1884
+  _globals['_IMPORTACCESSREQUEST']._serialized_end=1945
+  _globals['_IMPORTACCESSRESPONSE']._serialized_start=1947
+  _globals['_IMPORTACCESSRESPONSE']._serialized_end=2031
+  _globals['_DESCRIBECALLERREQUEST']._serialized_start=2033
+  _globals['_DESCRIBECALLERREQUEST']._serialized_end=2098
+  _globals['_ACLRESOURCE']._serialized_start=2100
+  _globals['_ACLRESOURCE']._serialized_end=2165
+  _globals['_DESCRIBECALLERRESPONSE']._serialized_start=2168
+  _globals['_DESCRIBECALLERRESPONSE']._serialized_end=2340
+  _globals['_ACCESSSERVICE']._serialized_start=3278
+  _globals['_ACCESSSERVICE']._serialized_end=3962
 # @@protoc_insertion_point(module_scope)

@@ -139,18 +139,22 @@ class ScramCredential(_message.Message):
     def __init__(self, mechanism: _Optional[_Union[ScramMechanism, str]] = ..., iterations: _Optional[int] = ...) -> None: ...
 
 class DeleteUserRequest(_message.Message):
-    __slots__ = ("name", "request_id")
+    __slots__ = ("name", "request_id", "keep_acls")
     NAME_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    KEEP_ACLS_FIELD_NUMBER: _ClassVar[int]
     name: str
     request_id: bytes
-    def __init__(self, name: _Optional[str] = ..., request_id: _Optional[bytes] = ...) -> None: ...
+    keep_acls: bool
+    def __init__(self, name: _Optional[str] = ..., request_id: _Optional[bytes] = ..., keep_acls: bool = ...) -> None: ...
 
 class DeleteUserResponse(_message.Message):
-    __slots__ = ("header",)
+    __slots__ = ("header", "removed_acls")
     HEADER_FIELD_NUMBER: _ClassVar[int]
+    REMOVED_ACLS_FIELD_NUMBER: _ClassVar[int]
     header: _types_pb2.ResponseHeader
-    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
+    removed_acls: int
+    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., removed_acls: _Optional[int] = ...) -> None: ...
 
 class ListUsersRequest(_message.Message):
     __slots__ = ()

@@ -75,7 +75,7 @@ class DescribeConfigResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., options: _Optional[_Iterable[_Union[ConfigOption, _Mapping]]] = ...) -> None: ...
 
 class ConfigOption(_message.Message):
-    __slots__ = ("name", "value", "source", "dynamic", "unit", "takes", "no_effect")
+    __slots__ = ("name", "value", "source", "dynamic", "unit", "takes", "no_effect", "topic_default")
     NAME_FIELD_NUMBER: _ClassVar[int]
     VALUE_FIELD_NUMBER: _ClassVar[int]
     SOURCE_FIELD_NUMBER: _ClassVar[int]
@@ -83,6 +83,7 @@ class ConfigOption(_message.Message):
     UNIT_FIELD_NUMBER: _ClassVar[int]
     TAKES_FIELD_NUMBER: _ClassVar[int]
     NO_EFFECT_FIELD_NUMBER: _ClassVar[int]
+    TOPIC_DEFAULT_FIELD_NUMBER: _ClassVar[int]
     name: str
     value: str
     source: ConfigSource
@@ -90,7 +91,8 @@ class ConfigOption(_message.Message):
     unit: str
     takes: str
     no_effect: bool
-    def __init__(self, name: _Optional[str] = ..., value: _Optional[str] = ..., source: _Optional[_Union[ConfigSource, str]] = ..., dynamic: bool = ..., unit: _Optional[str] = ..., takes: _Optional[str] = ..., no_effect: bool = ...) -> None: ...
+    topic_default: str
+    def __init__(self, name: _Optional[str] = ..., value: _Optional[str] = ..., source: _Optional[_Union[ConfigSource, str]] = ..., dynamic: bool = ..., unit: _Optional[str] = ..., takes: _Optional[str] = ..., no_effect: bool = ..., topic_default: _Optional[str] = ...) -> None: ...
 
 class AlterConfigRequest(_message.Message):
     __slots__ = ("node_id", "set", "unset", "validate_only", "request_id")
@@ -135,7 +137,7 @@ class GetClusterInfoRequest(_message.Message):
     def __init__(self, local: bool = ...) -> None: ...
 
 class GetClusterInfoResponse(_message.Message):
-    __slots__ = ("header", "controller_id", "controller_term", "nodes", "voters", "version", "data_directories", "learners", "local_replicas", "feature_level", "open_ports", "warnings", "produced_bytes", "fetched_bytes", "stuck_coordinators", "integrity", "conditions")
+    __slots__ = ("header", "controller_id", "controller_term", "nodes", "voters", "version", "data_directories", "learners", "local_replicas", "feature_level", "open_ports", "warnings", "produced_bytes", "fetched_bytes", "stuck_coordinators", "cluster_identity", "integrity", "conditions")
     HEADER_FIELD_NUMBER: _ClassVar[int]
     CONTROLLER_ID_FIELD_NUMBER: _ClassVar[int]
     CONTROLLER_TERM_FIELD_NUMBER: _ClassVar[int]
@@ -151,6 +153,7 @@ class GetClusterInfoResponse(_message.Message):
     PRODUCED_BYTES_FIELD_NUMBER: _ClassVar[int]
     FETCHED_BYTES_FIELD_NUMBER: _ClassVar[int]
     STUCK_COORDINATORS_FIELD_NUMBER: _ClassVar[int]
+    CLUSTER_IDENTITY_FIELD_NUMBER: _ClassVar[int]
     INTEGRITY_FIELD_NUMBER: _ClassVar[int]
     CONDITIONS_FIELD_NUMBER: _ClassVar[int]
     header: _types_pb2.ResponseHeader
@@ -168,9 +171,10 @@ class GetClusterInfoResponse(_message.Message):
     produced_bytes: int
     fetched_bytes: int
     stuck_coordinators: _containers.RepeatedScalarFieldContainer[str]
+    cluster_identity: str
     integrity: NodeIntegrity
     conditions: _containers.RepeatedCompositeFieldContainer[HealthCondition]
-    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., controller_id: _Optional[int] = ..., controller_term: _Optional[int] = ..., nodes: _Optional[_Iterable[_Union[ClusterNode, _Mapping]]] = ..., voters: _Optional[_Iterable[int]] = ..., version: _Optional[str] = ..., data_directories: _Optional[_Iterable[_Union[DataDirectory, _Mapping]]] = ..., learners: _Optional[_Iterable[int]] = ..., local_replicas: _Optional[_Union[LocalReplicas, _Mapping]] = ..., feature_level: _Optional[int] = ..., open_ports: _Optional[_Iterable[str]] = ..., warnings: _Optional[_Iterable[str]] = ..., produced_bytes: _Optional[int] = ..., fetched_bytes: _Optional[int] = ..., stuck_coordinators: _Optional[_Iterable[str]] = ..., integrity: _Optional[_Union[NodeIntegrity, _Mapping]] = ..., conditions: _Optional[_Iterable[_Union[HealthCondition, _Mapping]]] = ...) -> None: ...
+    def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., controller_id: _Optional[int] = ..., controller_term: _Optional[int] = ..., nodes: _Optional[_Iterable[_Union[ClusterNode, _Mapping]]] = ..., voters: _Optional[_Iterable[int]] = ..., version: _Optional[str] = ..., data_directories: _Optional[_Iterable[_Union[DataDirectory, _Mapping]]] = ..., learners: _Optional[_Iterable[int]] = ..., local_replicas: _Optional[_Union[LocalReplicas, _Mapping]] = ..., feature_level: _Optional[int] = ..., open_ports: _Optional[_Iterable[str]] = ..., warnings: _Optional[_Iterable[str]] = ..., produced_bytes: _Optional[int] = ..., fetched_bytes: _Optional[int] = ..., stuck_coordinators: _Optional[_Iterable[str]] = ..., cluster_identity: _Optional[str] = ..., integrity: _Optional[_Union[NodeIntegrity, _Mapping]] = ..., conditions: _Optional[_Iterable[_Union[HealthCondition, _Mapping]]] = ...) -> None: ...
 
 class NodeIntegrity(_message.Message):
     __slots__ = ("node_id", "problems", "scrubbed_bytes", "scrub_total_bytes", "scrub_passes", "repairs")
