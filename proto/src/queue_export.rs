@@ -108,12 +108,6 @@ impl QueueExport {
         }
     }
 
-    /// Whether a restore needs feature level 6.
-    #[must_use]
-    pub fn has_gaps(&self) -> bool {
-        self.0.iter().flat_map(|request| &request.jobs).any(|page| !page.gaps.is_empty())
-    }
-
     /// The requests to send, in order. The sequence can be repeated after a failure.
     #[must_use]
     pub fn restore_sequence(&self) -> Vec<Request> {

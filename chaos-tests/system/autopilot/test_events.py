@@ -241,8 +241,7 @@ def test_the_password_is_lost(site):
     assert longest_wait(site) <= 1
 
 
-@pytest.mark.parametrize("flags", [["--keep-offsets"], []], ids=["same_offsets", "renumbered"])
-def test_a_restore_is_interrupted_beside_applications(site, tmp_path, flags):
+def test_a_restore_is_interrupted_beside_applications(site, tmp_path):
     cli, app = site.cli, site.app
     # Records after the backup would be lost with the topic.
     app.is_paused = True
@@ -257,7 +256,7 @@ def test_a_restore_is_interrupted_beside_applications(site, tmp_path, flags):
     cli("backup", "create", tmp_path)
     cli("topic", "delete", TOPIC, "bulk", "--now")
     repeated = app.deliveries - len(app.read)
-    restore = ("backup", "restore", tmp_path, *flags)
+    restore = ("backup", "restore", tmp_path)
     wait_until("free space", lambda: cli.run(*restore, "--dry-run", status=None).returncode == 0)
     cli("cluster", "config", "--set=client_quotas=slow:producer_byte_rate=100000")
     with cli.spawn(*restore, "--client-id=slow") as first:

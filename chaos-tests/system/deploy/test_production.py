@@ -161,7 +161,9 @@ def test_the_timer_catches_up_on_a_missed_backup(site):
 
 
 def test_only_a_successful_backup_deletes_old_ones(site):
-    site.run("install -d -o ottla /var/backups/ottla/2000010{1..9}T000000.000Z")
+    site.run(
+        "cd /var/backups/ottla; for day in {1..9}; do cp -aL latest 2000010${day}T000000.000Z; done; cd -"
+    )
     before = site.backups()
     site.run("echo wrong > /etc/ottla/backup.password")
     site.error("systemctl start ottla-backup")

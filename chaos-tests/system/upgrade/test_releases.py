@@ -143,7 +143,7 @@ def test_an_old_coordinator_keeps_leases_when_a_new_node_stops(release, tmp_path
 
 @pytest.mark.upgrade
 @pytest.mark.timeout(TIMEOUT)
-def test_restores_and_moves_work_before_the_level_is_raised(tmp_path):
+def test_moves_work_before_the_level_is_raised_and_restores_after(tmp_path):
     with Cluster(tmp_path, binary=tools.released("6479a63a")) as cluster:
         cli, lines = cluster.cli, "".join(f"{n:01000}\n" for n in range(8000))
         cli("topic", "create", "t", "--replication-factor=1")
@@ -158,13 +158,8 @@ def test_restores_and_moves_work_before_the_level_is_raised(tmp_path):
         cli("topic", "alter", "t", "--replication-factor=3")
         assert len(cli.json("topic", "describe", "t")["partitions"][0]["isr"]) == 3
 
-        restore = ("backup", "restore", tmp_path / "backup", "--topic=t")
-        cli(*restore, "--as=exact", "--keep-offsets")
-        cli("cluster", "config", "--set=client_quotas=slow:producer_byte_rate=100000")
-        with cli.spawn(*restore, "--as=resumed", "--client-id=slow") as first:
-            wait_until("records", lambda: cli("consume", "resumed", "--until=end", status=None))
-            first.kill()
+        restore = ("backup", "restore", tmp_path / "backup", "--topic=t", "--as=copy")
+        assert "feature level" in cli.run(*restore, status=None).stderr
         cli("cluster", "features", "--upgrade")
-        cli(*restore, "--as=resumed")
-        for topic in ("exact", "resumed"):
-            assert cli("consume", topic, "--until=end") == lines
+        cli(*restore)
+        assert cli("consume", "copy", "--until=end") == lines

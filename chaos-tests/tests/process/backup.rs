@@ -131,15 +131,6 @@ async fn content(client: &Client, topics: &[(&str, u32)]) -> anyhow::Result<Cont
     Ok(content)
 }
 
-/// The records as a restore leaves them: in the same order, numbered from 0.
-fn renumbered(content: &Content) -> Content {
-    let renumber = |records: &Vec<Record>| {
-        let records = (0..).zip(records);
-        records.map(|(offset, record)| Record { offset, ..record.clone() }).collect()
-    };
-    content.iter().map(|(place, records)| (place.clone(), renumber(records))).collect()
-}
-
 /// Offsets in the middle of batches, in a gap, at the end, and before the first record.
 fn offsets(content: &Content) -> Vec<v1::OffsetCommit> {
     let at = |topic: &str, partition, offset| v1::OffsetCommit {
@@ -264,7 +255,7 @@ async fn a_backup_comes_back_in_another_cluster() -> anyhow::Result<()> {
     let done = json(restore(&["--cluster-options", "--format", "json"])?)?;
     assert_eq!(done["groups"], planned["groups"], "a dry run says what will be");
 
-    assert_eq!(content(&into, &TOPICS).await?, renumbered(&content_then));
+    assert_eq!(content(&into, &TOPICS).await?, content_then);
     for (topic, _) in TOPICS {
         assert_eq!(set_on(&second, topic)?, set_on(&first, topic)?, "options of {topic}");
     }
@@ -276,7 +267,7 @@ async fn a_backup_comes_back_in_another_cluster() -> anyhow::Result<()> {
 
     json(restore(&["--topic", "mixed", "--as", "mixed-then", "--format", "json"])?)?;
     let beside = content(&into, &[("mixed-then", 3)]).await?.into_values();
-    let then = renumbered(&content_then).into_iter().filter(|((topic, _), _)| topic == "mixed");
+    let then = content_then.into_iter().filter(|((topic, _), _)| topic == "mixed");
     assert!(beside.eq(then.map(|(_, records)| records)), "the same records under another name");
     let told = refused(restore(&["--as", "all"])?)?;
     assert!(told.contains("requires exactly one topic, but 3 are selected"), "{told}");
@@ -337,8 +328,9 @@ async fn goes_on(
         assert_eq!(found, rest, "{place:?}: was at {}, is at {}", was.offset, is.offset);
     }
     // And so does a member of it.
-    let rest = content_then[&("keyed".to_owned(), 0)].len()
-        - is.iter().find(|is| is.topic == "keyed").context("keyed")?.offset as usize;
+    let position = is.iter().find(|is| is.topic == "keyed").context("keyed")?.offset;
+    let rest =
+        content_then[&("keyed".to_owned(), 0)].iter().filter(|it| it.offset >= position).count();
     let consume = ["consume", "keyed", "--group", "billing", "--until", "end", "--format", "json"];
     let printed = succeeded(ottla(second, &consume, b"")?)?;
     assert_eq!(printed.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()).count(), rest);
@@ -448,13 +440,13 @@ async fn a_restore_that_is_killed_goes_on() -> anyhow::Result<()> {
     })
     .await?;
     succeeded(ottla(&second, &[&restore[..], &["keyed"]].concat(), b"")?)?;
-    assert_eq!(content(&into, &LARGE).await?, renumbered(&records));
+    assert_eq!(content(&into, &LARGE).await?, records);
     let offsets = into.admin().describe_group("billing").await?.offsets;
     assert_eq!(
         offsets.iter().map(|at| (&*at.topic, at.offset)).collect::<Vec<_>>(),
-        [("keyed", 20)]
+        [("keyed", records[&("keyed".to_owned(), 0)][20].offset)]
     );
-    assert_eq!(std::fs::read_dir(&backup)?.count(), 2, "the backup is unchanged");
+    assert_eq!(std::fs::read_dir(&backup)?.count(), 3, "the backup is unchanged");
     Ok(())
 }
 

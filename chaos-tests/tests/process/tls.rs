@@ -151,7 +151,10 @@ async fn a_running_cluster_is_secured() -> anyhow::Result<()> {
     let (dir, ca) = (path("backup"), path("ca.pem"));
     let (certificate, key) = (path("alice.pem"), path("alice.key"));
     let tls = ["--tls-ca", &ca, "--tls-certificate", &certificate, "--tls-key", &key];
-    let backup = ottla(&cluster.bootstrap(), &[&["backup", "create", &dir], &tls[..]].concat())?;
+    let backup = ottla(
+        &cluster.bootstrap(),
+        &[&["backup", "create", &dir, "--topic=t"], &tls[..]].concat(),
+    )?;
     assert_eq!(backup["topics"][0]["records"], written);
     let refused = secured.admin().delete_topic("t").await.expect_err("alice may not");
     assert_eq!(refused.reason(), Some(v1::ErrorReason::AccessDenied), "{refused}");

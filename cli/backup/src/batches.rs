@@ -12,6 +12,7 @@ use sha2::{Digest as _, Sha256};
 use std::collections::VecDeque;
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, ErrorKind, Read as _, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 /// Bytes at which a file is finished and the next one begun: the unit in which a backup is
@@ -26,6 +27,15 @@ const HEADER_BYTES: usize = 61;
 
 /// Where the part of a batch begins that its CRC covers.
 const CRC_START: usize = 21;
+
+/// Creates a directory and its missing parents, which only their owner can open.
+pub(crate) fn create_private_dir(dir: &Path) -> io::Result<()> {
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
+}
+
+pub(crate) fn create_private_file(path: &Path) -> io::Result<File> {
+    File::options().write(true).create_new(true).mode(0o600).open(path)
+}
 
 /// Writes the files of one partition.
 pub(crate) struct BatchWriter {
@@ -49,7 +59,7 @@ impl BatchWriter {
     }
 
     fn with_files_of(dir: PathBuf, file_bytes: u64) -> io::Result<Self> {
-        fs::create_dir_all(&dir)?;
+        create_private_dir(&dir)?;
         Ok(Self { dir, file_bytes, open: None, finished: Vec::new() })
     }
 
@@ -60,7 +70,7 @@ impl BatchWriter {
         let open = match &mut self.open {
             Some(open) => open,
             None => {
-                let file = File::create_new(self.temporary(header.base_offset))?;
+                let file = create_private_file(&self.temporary(header.base_offset))?;
                 self.open.insert(OpenFile {
                     file: BufWriter::with_capacity(BUFFER_BYTES, file),
                     base_offset: header.base_offset,

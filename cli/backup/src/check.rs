@@ -3,52 +3,36 @@
 use crate::batches::BatchReader;
 use crate::error::Damage;
 use crate::manifest::{FileEntry, PartitionEntry, TopicEntry, partition_dir};
-use crate::mapping::{Mapping, has_records};
 use crate::progress::Progress;
+use crate::records::{has_records, records_from};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-/// Where the groups' offsets go in the restored partitions.
 #[derive(Default)]
 pub(crate) struct Checked {
     pub(crate) damages: Vec<Damage>,
     pub(crate) has_transactions: bool,
-    /// By topic and partition.
-    mappings: BTreeMap<(String, u32), Mapping>,
-}
-
-impl Checked {
-    /// The offset of a group in the restored partition.
-    pub(crate) fn offset(&self, topic: &str, partition: u32, offset: u64) -> Option<u64> {
-        self.mappings.get(&(topic.to_owned(), partition))?.get(offset)
-    }
+    /// By topic, the timestamp by which retention judges its oldest batch.
+    pub(crate) oldest_ms: BTreeMap<String, i64>,
 }
 
 /// Returns the first damage in each partition. Blocks on the disk.
 pub fn verify(dir: &Path, topics: &[TopicEntry], progress: &dyn Progress) -> Vec<Damage> {
-    check(dir, [], topics, progress).damages
+    check(dir, topics, progress).damages
 }
 
-/// Checks the files of these topics, and maps these offsets. Blocks on the disk.
-pub(crate) fn check(
-    dir: &Path,
-    offsets: impl IntoIterator<Item = (String, u32, u64)>,
-    topics: &[TopicEntry],
-    progress: &dyn Progress,
-) -> Checked {
+/// Checks the files of these topics. Blocks on the disk.
+pub(crate) fn check(dir: &Path, topics: &[TopicEntry], progress: &dyn Progress) -> Checked {
     progress.start(Some(topics.iter().map(TopicEntry::bytes).sum()));
     let mut checked = Checked::default();
-    let mut wanted: BTreeMap<(String, u32), Vec<u64>> = BTreeMap::new();
-    for (topic, partition, offset) in offsets {
-        wanted.entry((topic, partition)).or_default().push(offset);
-    }
     for topic in topics {
+        let mut oldest_ms = i64::MAX;
         for entry in &topic.partitions {
-            let offsets = wanted.remove(&(topic.name.clone(), entry.partition)).unwrap_or_default();
             let mut pass = Pass {
                 dir: partition_dir(dir, topic.folder(), entry.partition),
-                mapping: Mapping::new(entry.from, offsets),
+                from: entry.from,
                 records: 0,
+                oldest_ms,
                 has_transactions: false,
                 next_offset: 0,
                 progress,
@@ -57,8 +41,9 @@ pub(crate) fn check(
                 checked.damages.push(damage);
             }
             checked.has_transactions |= pass.has_transactions;
-            checked.mappings.insert((topic.name.clone(), entry.partition), pass.mapping);
+            oldest_ms = pass.oldest_ms;
         }
+        checked.oldest_ms.insert(topic.name.clone(), oldest_ms);
     }
     progress.end();
     checked
@@ -67,8 +52,9 @@ pub(crate) fn check(
 /// One partition, from its first file to its last.
 struct Pass<'a> {
     dir: PathBuf,
-    mapping: Mapping,
+    from: u64,
     records: u64,
+    oldest_ms: i64,
     has_transactions: bool,
     /// Records at lower offsets would be out of order.
     next_offset: u64,
@@ -103,8 +89,12 @@ impl Pass<'_> {
                 self.next_offset = header.next_offset();
                 self.has_transactions |= header.is_transactional();
             }
-            let passed = self.mapping.pass(&header, &batch);
-            self.records += passed.map_err(|reason| reader.damage(reason))?;
+            let records = records_from(&header, &batch, self.from);
+            let records = records.map_err(|reason| reader.damage(reason))?;
+            if records > 0 && header.max_timestamp >= 0 {
+                self.oldest_ms = self.oldest_ms.min(header.max_timestamp);
+            }
+            self.records += records;
             self.progress.add(batch.len() as u64);
         }
         reader.check_end(entry)
@@ -140,25 +130,15 @@ mod tests {
     }
 
     fn checked(dir: &Path, manifest: &Manifest) -> Checked {
-        let progress = crate::Silent;
-        let offsets = manifest.groups.iter().flat_map(|group| &group.offsets);
-        check(
-            dir,
-            offsets.map(|at| (at.topic.clone(), at.partition, at.offset)),
-            &manifest.topics,
-            &progress,
-        )
+        check(dir, &manifest.topics, &crate::Silent)
     }
 
     #[test]
-    fn a_whole_backup_is_clean_and_says_where_groups_go_on() {
+    fn a_backup_is_clean_only_if_it_matches_its_manifest() {
         let dir = tempfile::tempdir().expect("a directory");
         let mut manifest = backup(dir.path());
         let good = checked(dir.path(), &manifest);
         assert_eq!(good.damages, []);
-        // The group was at 7: the records at 5 and 6 were before that.
-        assert_eq!(good.offset("orders", 0, 7), Some(2));
-        assert_eq!(good.offset("refunds", 0, 7), None);
         manifest.topics[0].partitions[0].records = 5;
         let counted = checked(dir.path(), &manifest).damages;
         assert_eq!(counted[0].reason, "4 records, the manifest states 5");

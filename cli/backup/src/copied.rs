@@ -7,8 +7,8 @@
 
 use crate::batches::BatchWriter;
 use crate::manifest::{PartitionEntry, file_name};
-use crate::mapping::{has_records, records_from};
 use crate::progress::Progress;
+use crate::records::{has_records, records_from};
 use crate::source::{Fetched, Log};
 use crate::uncommitted::Uncommitted;
 use bytes::Bytes;

@@ -1,5 +1,6 @@
 //! Writes topics, their options and the groups' offsets to files.
 
+use crate::batches::{create_private_dir, create_private_file};
 use crate::copied::Copied;
 use crate::cut::{self, Cut};
 use crate::error::BackupError;
@@ -11,6 +12,7 @@ use crate::progress::Progress;
 use crate::queues::{self, Queue};
 use crate::selection::{PARTIAL_WARNING, Selection};
 use crate::source::Source;
+use crate::visibility;
 use anyhow::Context as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -19,6 +21,7 @@ use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use ottla_client::{Admin, Client, StartPosition, v1};
 use ottla_proto::{SCHEMAS_TOPIC, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -29,6 +32,9 @@ const MAX_ROUNDS: u32 = 100;
 /// Partitions read at once. Together with the size of an answer it bounds the memory.
 const PARTITIONS_AT_ONCE: usize = 8;
 
+/// Lets a script tell the backups of a cluster from those of its replacement.
+const IDENTITY_FILE: &str = "cluster-identity";
+
 #[derive(Clone, Default)]
 pub struct CreateOptions {
     /// A new or empty directory.
@@ -38,6 +44,8 @@ pub struct CreateOptions {
     pub no_pause: bool,
     /// Includes users and ACLs.
     pub access: bool,
+    /// Succeeds even if the user may not read the schema registry.
+    pub without_schemas: bool,
     /// How long to wait for a consistent cut, or for a record that cannot be read.
     pub timeout: Duration,
 }
@@ -49,7 +57,9 @@ pub async fn create(
     progress: &dyn Progress,
 ) -> anyhow::Result<Manifest> {
     let admin = client.admin();
-    let cluster_id = admin.cluster_info().await?.header.unwrap_or_default().cluster_id;
+    let info = admin.cluster_info().await?;
+    let cluster_id = info.header.unwrap_or_default().cluster_id;
+    visibility::check(&admin, &args.selection).await?;
     let created_at = humantime::format_rfc3339_millis(
         UNIX_EPOCH + Duration::from_millis(ottla_host::wall_clock_ms().unsigned_abs()),
     )
@@ -61,7 +71,16 @@ pub async fn create(
     let (_, queues) = args.selection.groups(groups, queues.iter().map(String::as_str))?;
     let access = if args.access { Some(admin.export_access().await?) } else { None };
     let cluster_options = cluster_options(&admin).await?;
+    if !args.without_schemas
+        && topics.iter().all(|topic| topic.name != SCHEMAS_TOPIC)
+        && admin.call_registry("GET", "/subjects?limit=1", "").await.is_ok_and(|it| it.body != "[]")
+    {
+        let problem =
+            format!("the backup would lack the schemas, which needs Read on {SCHEMAS_TOPIC}");
+        return Err(BackupError::Schemas(problem).into());
+    }
     prepare(&args.dir)?;
+    save_identity(&args.dir, &info.cluster_identity)?;
     // Before the records are copied, so that the record of every unfinished job is below the cut.
     let (mut queues, mut warnings) = export(&admin, &queues, &topics).await?;
     progress.start(None);
@@ -73,12 +92,6 @@ pub async fn create(
         anyhow::bail!("a topic of queue {} was re-created during the backup", queue.name);
     }
     let is_copied = |name: &str| cut.topics.iter().any(|topic| topic.name == name);
-    if !is_copied(SCHEMAS_TOPIC)
-        && admin.call_registry("GET", "/subjects?limit=1", "").await.is_ok_and(|it| it.body != "[]")
-    {
-        warnings
-            .push(format!("schemas are not in the backup: that requires Read on {SCHEMAS_TOPIC}"));
-    }
     queues.retain_mut(|queue| {
         queue.select(|name| is_copied(name).then(|| name.to_owned()), |it| warnings.push(it))
     });
@@ -137,13 +150,26 @@ async fn export(
 
 /// Creates the directory, and checks that it is empty.
 fn prepare(dir: &Path) -> anyhow::Result<()> {
-    std::fs::create_dir_all(dir).with_context(|| format!("making {}", dir.display()))?;
+    create_private_dir(dir).with_context(|| format!("making {}", dir.display()))?;
     let mut files =
         std::fs::read_dir(dir).with_context(|| format!("looking into {}", dir.display()))?;
     match files.next() {
         Some(_) => Err(BackupError::NotEmpty(dir.to_owned()).into()),
         None => Ok(()),
     }
+}
+
+fn save_identity(dir: &Path, identity: &str) -> anyhow::Result<()> {
+    if identity.is_empty() {
+        return Ok(());
+    }
+    let path = dir.join(IDENTITY_FILE);
+    let write = || {
+        let mut file = create_private_file(&path)?;
+        writeln!(file, "{identity}")?;
+        file.sync_all()
+    };
+    write().with_context(|| format!("writing {}", path.display()))
 }
 
 fn warnings(cut: &Cut, copies: &[Copied]) -> Vec<String> {

@@ -1,6 +1,5 @@
 //! Why a backup cannot be made or restored.
 
-use std::io;
 use std::path::PathBuf;
 
 /// What stands in the way, and what was expected instead.
@@ -51,27 +50,33 @@ pub(crate) enum BackupError {
     )]
     FeatureLevel { found: u32, expected: u32 },
 
-    #[error(
-        "cannot use {}, the journal for resuming an interrupted restore: {error}. Use --journal \
-         to specify another file", .path.display()
-    )]
-    Journal { path: PathBuf, error: io::Error },
-
-    #[error(
-        "{} belongs to an interrupted restore of another backup or with other options: \
-         `{asked}`. Resume that restore, or delete what it restored and this file",
-        .path.display()
-    )]
-    AnotherRestore { path: PathBuf, asked: String },
-
     #[error("{problems} problems in {}: `ottla backup verify` lists them", .dir.display())]
     Damaged { dir: PathBuf, problems: usize },
 
     #[error(
-        "a record was written at offset {found} instead of {expected}: another client is writing \
-         to the topic during the restore. Delete what was restored so far, and start again"
+        "these topics have records older than their retention.ms, which would be deleted right \
+         after the restore: {}. Keep them with --config retention.ms=-1, or let them expire with \
+         --allow-expiry", .0.join(", ")
     )]
-    NotAlone { expected: u64, found: u64 },
+    WouldExpire(Vec<String>),
+
+    #[error(
+        "the cluster sets a default for {0}, which the backup's cluster did not: choose its value \
+         with --config {0}=VALUE"
+    )]
+    UnknownDefault(String),
+
+    #[error(
+        "ACLs may hide {kind}s from user `{user}`, so the backup could be incomplete: grant \
+         Describe on all {kind}s, or select what to back up with --{kind}"
+    )]
+    MayBeHidden { kind: &'static str, user: String },
+
+    #[error(
+        "{0}, so records could be decoded with wrong schemas. If the topics use no schemas, pass \
+         --without-schemas"
+    )]
+    Schemas(String),
 
     #[error(
         "the record at offset {offset} differs from the backup: another client has written to \

@@ -2,14 +2,15 @@
 
 use crate::batches::PartitionReader;
 use crate::error::BackupError;
-use crate::fill::{Filler, PARTITIONS_AT_ONCE};
 use crate::manifest::{PartitionEntry, TopicEntry, partition_dir};
-use crate::mapping::{has_records, renumber};
+use crate::progress::Progress;
+use crate::records::has_records;
 use anyhow::Context as _;
 use bytes::{Bytes, BytesMut};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use ottla_client::v1::{self, ErrorReason};
-use ottla_client::{ClientError, StartPosition};
+use ottla_client::{Admin, ClientError};
+use std::path::Path;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -17,11 +18,16 @@ use tokio::time::{Instant, sleep};
 const REQUEST_BYTES: usize = 2 * 1024 * 1024;
 const RETRY_BACKOFF: Duration = Duration::from_millis(500);
 
+const CONCURRENT_PARTITIONS: usize = 8;
+
+/// Minutes without a leader should not end a restore that takes hours.
+const MIN_RETRY_TIMEOUT: Duration = Duration::from_secs(300);
+
 pub(crate) struct Importer<'a> {
-    pub(crate) filler: &'a Filler,
-    pub(crate) keep_offsets: bool,
-    /// Whether the topics are closed to clients.
-    pub(crate) is_closed: bool,
+    pub(crate) admin: &'a Admin,
+    pub(crate) dir: &'a Path,
+    pub(crate) timeout: Duration,
+    pub(crate) progress: &'a dyn Progress,
 }
 
 impl Importer<'_> {
@@ -36,7 +42,7 @@ impl Importer<'_> {
                 .await
                 .with_context(|| format!("{}-{}", topic.name, entry.partition))
         });
-        imports.buffer_unordered(PARTITIONS_AT_ONCE).try_collect().await
+        imports.buffer_unordered(CONCURRENT_PARTITIONS).try_collect().await
     }
 
     async fn partition(
@@ -45,14 +51,9 @@ impl Importer<'_> {
         id: &Bytes,
         entry: &PartitionEntry,
     ) -> anyhow::Result<()> {
-        let Filler { client, dir, progress, .. } = self.filler;
-        let (admin, partition) = (client.admin(), entry.partition);
-        let (start, until) =
-            if self.keep_offsets { (entry.from, entry.until) } else { (0, entry.records) };
-        let end = match self.is_closed {
-            true => self.retry(|| admin.imported_end(&topic.name, id.clone(), partition)).await?,
-            false => client.offset_of(&topic.name, partition, StartPosition::End).await?,
-        };
+        let Self { admin, dir, progress, .. } = self;
+        let (partition, start, until) = (entry.partition, entry.from, entry.until);
+        let end = self.retry(|| admin.imported_end(&topic.name, id.clone(), partition)).await?;
         if end > until {
             return Err(BackupError::NotOurs { offset: until }.into());
         }
@@ -75,25 +76,16 @@ impl Importer<'_> {
         };
         let mut rest =
             Some(PartitionReader::new(partition_dir(dir, topic.folder(), partition), &entry.files));
-        let (mut pending, mut next) = (BytesMut::new(), 0);
+        let mut pending = BytesMut::new();
         while let Some(reader) = rest {
             let batches;
             (batches, rest) = reader.read().await?;
             for (header, batch) in batches {
                 if !pending.is_empty() && pending.len() + batch.len() > REQUEST_BYTES {
-                    send(
-                        pending.split(),
-                        if self.keep_offsets { header.base_offset } else { next },
-                    )
-                    .await?;
+                    send(pending.split(), header.base_offset).await?;
                 }
                 if has_records(&header) && header.next_offset() > entry.from {
-                    match self.keep_offsets {
-                        true => pending.extend_from_slice(&batch),
-                        false => {
-                            next = renumber((&header, &batch), entry.from, next, &mut pending)?
-                        }
-                    }
+                    pending.extend_from_slice(&batch);
                 }
                 progress.add(batch.len() as u64);
             }
@@ -119,10 +111,10 @@ impl Importer<'_> {
                 || error.is(ErrorReason::OffsetOutOfRange);
             match error.api().filter(|it| it.metadata.contains_key("restore_paused")) {
                 Some(pause) => {
-                    self.filler.progress.warn(pause.message.clone());
+                    self.progress.warn(pause.message.clone());
                     since = Instant::now();
                 }
-                None if is_transient && since.elapsed() < self.filler.patience() => {}
+                None if is_transient && since.elapsed() < self.timeout.max(MIN_RETRY_TIMEOUT) => {}
                 None => return Err(error),
             }
             sleep(RETRY_BACKOFF).await;

@@ -9,11 +9,8 @@
 //!
 //! **Restore.** Every byte is verified before anything is created (`plan`). The topics are closed
 //! to clients until their records (`import`), queues and group offsets are complete. Every step can
-//! be repeated, so an interrupted restore needs no state of its own. Unless offsets are kept,
-//! records are numbered from 0 without gaps (`mapping`).
-//!
-//! Below feature level 7, topics cannot be closed. A `journal` then identifies them, a producer
-//! writes renumbered records (`fill`, `there`), and a write by another client fails the restore.
+//! be repeated, so an interrupted restore needs no state of its own. Records keep their offsets,
+//! and topics the options that they had in effect (`options`).
 //!
 //! Not kept: leader epochs, topic ids, producer state and group members.
 
@@ -24,21 +21,20 @@ mod copied;
 mod create;
 mod cut;
 mod error;
-mod fill;
 mod import;
-mod journal;
 mod manifest;
-mod mapping;
+mod options;
 mod plan;
 mod progress;
 mod queues;
+mod records;
 mod restore;
 mod schemas;
 mod selection;
 mod source;
 mod target;
-mod there;
 mod uncommitted;
+mod visibility;
 
 pub use check::verify;
 pub use create::{CreateOptions, create};

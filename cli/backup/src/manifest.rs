@@ -92,7 +92,6 @@ pub struct GroupEntry {
     pub offsets: Vec<OffsetEntry>,
 }
 
-/// A group's offset in the old cluster. A restore changes it to that of the same record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OffsetEntry {
@@ -148,10 +147,8 @@ impl Manifest {
         let text = self.sealed().with_context(writing)?;
         let write = || {
             let new = path.with_extension("json.tmp");
-            // Password hashes can be attacked offline.
-            let mode = if self.access.is_some() { 0o600 } else { 0o666 };
             let mut file =
-                File::options().write(true).create(true).truncate(true).mode(mode).open(&new)?;
+                File::options().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
             file.write_all(text.as_bytes())?;
             file.sync_all()?;
             fs::rename(&new, &path)?;

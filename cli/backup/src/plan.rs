@@ -23,57 +23,41 @@ pub struct RestoreOptions {
     pub replication_factor: Option<u32>,
     pub configs: Vec<(String, String)>,
     pub cluster_options: bool,
-    pub keep_offsets: bool,
+    pub allow_expiry: bool,
+    pub without_schemas: bool,
     pub access: bool,
-    pub journal: Option<PathBuf>,
     pub dry_run: bool,
     pub timeout: Duration,
 }
 
-/// The selected part of a backup, with its new names, options and offsets.
+/// The selected part of a backup, with its new names and options.
 pub struct RestorePlan {
     pub topics: Vec<TopicEntry>,
     pub groups: Vec<Group>,
     pub queues: Vec<Queue>,
+    /// See [`Checked::oldest_ms`](crate::check::Checked::oldest_ms).
+    pub(crate) oldest_ms: BTreeMap<String, i64>,
     pub(crate) manifest: Manifest,
     pub(crate) options: RestoreOptions,
 }
 
 impl RestorePlan {
     /// Reads all selected files on the calling thread.
-    pub fn load(mut args: RestoreOptions, progress: &dyn Progress) -> anyhow::Result<Self> {
+    pub fn load(args: RestoreOptions, progress: &dyn Progress) -> anyhow::Result<Self> {
         let mut manifest = Manifest::load(&args.dir)?;
         let all_groups = manifest.groups.len();
         let (topics, mut queues) = chosen(&args, &mut manifest, progress)?;
-        // Renumbering would change the versions of keys, and make incomplete histories look complete.
-        let is_indexed =
-            |topic: &&TopicEntry| topic.options.get("key.index").is_some_and(|it| it != "false");
-        let sparse = topics
-            .iter()
-            .filter(is_indexed)
-            .find(|topic| topic.partitions.iter().any(|it| it.records < it.until));
-        if let Some(TopicEntry { name, .. }) = sparse.filter(|_| !args.keep_offsets) {
-            args.keep_offsets = true;
-            progress.warn(format!(
-                "using --keep-offsets, because {name} has a key index and gaps in its offsets"
-            ));
-        }
         let redrives: BTreeSet<_> =
             manifest.queues.iter().map(|one| progress_group(&one.queue)).collect();
-        let mut offsets: Vec<_> = queues.iter().flat_map(Queue::offsets).collect();
-        Group::all(&manifest.groups, &redrives, |topic, partition, offset| {
-            offsets.push((topic.to_owned(), partition, offset));
-            Some(offset)
-        })?;
-        let checked = check(&args.dir, offsets, &topics, progress);
+        let checked = check(&args.dir, &topics, progress);
         if !checked.damages.is_empty() {
             let (dir, problems) = (args.dir, checked.damages.len());
             return Err(BackupError::Damaged { dir, problems }.into());
         }
         let by_name = BTreeMap::from_iter(topics.iter().map(|topic| (&*topic.name, topic)));
-        let map = |topic: &str, partition: u32, offset: u64| match args.keep_offsets {
-            true => Some(offset.min(by_name.get(topic)?.partitions.get(partition as usize)?.until)),
-            false => checked.offset(topic, partition, offset),
+        // A position beyond the backup's end would skip the next records.
+        let map = |topic: &str, partition: u32, offset: u64| {
+            Some(offset.min(by_name.get(topic)?.partitions.get(partition as usize)?.until))
         };
         let groups = Group::all(&manifest.groups, &redrives, map)?;
         for queue in &mut queues {
@@ -93,7 +77,7 @@ impl RestorePlan {
             },
         ));
         warnings.into_iter().for_each(|it| progress.warn(it));
-        Ok(Self { topics, groups, queues, manifest, options: args })
+        Ok(Self { topics, groups, queues, oldest_ms: checked.oldest_ms, manifest, options: args })
     }
 }
 
@@ -109,7 +93,6 @@ impl RestoreOptions {
             .extend(self.replication_factor.map(|factor| format!("--replication-factor {factor}")));
         words.extend(self.configs.iter().map(|(key, value)| format!("--config {key}={value}")));
         words.extend(self.cluster_options.then(|| "--cluster-options".to_owned()));
-        words.extend(self.keep_offsets.then(|| "--keep-offsets".to_owned()));
         words.join(" ")
     }
 }
@@ -124,7 +107,8 @@ fn chosen(
     let names = args.selection.topics(manifest.topics.iter().map(|topic| &*topic.name))?;
     let mut names: Vec<String> = names.into_iter().map(str::to_owned).collect();
     names.retain(|name| name != SCHEMAS_TOPIC);
-    names.extend(args.new_name.is_none().then(|| SCHEMAS_TOPIC.to_owned()));
+    let has_schemas = args.new_name.is_none() && !args.without_schemas;
+    names.extend(has_schemas.then(|| SCHEMAS_TOPIC.to_owned()));
     let groups = manifest.groups.iter().map(|group| &*group.group);
     let (groups, selected) =
         args.selection.groups(groups, manifest.queues.iter().map(|one| &*one.queue))?;

@@ -107,16 +107,6 @@ impl Queue {
         })
     }
 
-    /// The offsets that a restore translates.
-    pub(crate) fn offsets(&self) -> Vec<(String, u32, u64)> {
-        let mut offsets = Vec::new();
-        self.export.clone().map_offsets(|topic, partition, offset| {
-            offsets.push((topic.to_owned(), partition, offset));
-            offset
-        });
-        offsets
-    }
-
     /// Can be repeated after a failure.
     pub(crate) async fn restore(&self, admin: &Admin) -> Result<(), ClientError> {
         for request in self.export.restore_sequence() {

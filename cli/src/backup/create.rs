@@ -13,7 +13,7 @@ use std::process::ExitCode;
 /// Copies committed record batches as stored, while producers and consumers keep running.
 /// Transaction commits pause briefly near the end, so that each transaction is either fully
 /// included or fully excluded. The directory must be empty or not exist yet. The backup is complete
-/// once manifest.json exists.
+/// once manifest.json exists. Only the current user can read its files.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -34,6 +34,9 @@ pub(crate) struct Create {
     /// Also back up all users, with their password hashes, and all ACLs.
     #[arg(long)]
     access: bool,
+    /// Succeed even if the user may not read the schema registry.
+    #[arg(long)]
+    without_schemas: bool,
 
     #[command(flatten)]
     pub(super) connection: Connection,
@@ -46,6 +49,7 @@ pub(super) async fn run(args: &Create) -> anyhow::Result<ExitCode> {
         selection: (&args.selection).into(),
         no_pause: args.no_pause,
         access: args.access,
+        without_schemas: args.without_schemas,
         timeout: args.connection.timeout,
     };
     let terminal = Terminal::default();

@@ -9,15 +9,13 @@ use ottla_cli::output::{self, Format};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::Arc;
 use tokio::task::block_in_place;
 
 /// Restore topics, topic configuration, group offsets and queues from a backup.
 ///
 /// The topics must not exist yet (use --as to restore one under another name). Clients get retriable
-/// errors for them until the restore ends. Partition counts, record order, keys, values, headers and timestamps are
-/// preserved. Without --keep-offsets, offsets restart at 0, and group offsets are translated to point
-/// to the same records.
+/// errors for them until the restore ends. Records keep their offsets and timestamps, and topics keep
+/// the options that they had in effect.
 ///
 /// Every file and the nodes' free space are checked before anything is created. To resume an interrupted restore, run the
 /// same command again.
@@ -53,18 +51,18 @@ pub(crate) struct Restore {
     /// Also restore the cluster configuration.
     #[arg(long)]
     cluster_options: bool,
-    /// Give every record its original offset.
+    /// Keep the original offsets, as every restore does.
+    #[arg(long = "keep-offsets", hide = true)]
+    _keep_offsets: bool,
+    /// Restore even records that are older than their topic's retention.ms, and let them expire.
     #[arg(long)]
-    keep_offsets: bool,
+    allow_expiry: bool,
+    /// Leave out the schema registry. Records that use it may be decoded with wrong schemas.
+    #[arg(long)]
+    without_schemas: bool,
     /// Also restore users and ACLs. Existing ones are kept.
     #[arg(long)]
     access: bool,
-
-    /// File that tracks progress if the cluster is not upgraded to 0.5.0 yet.
-    /// Default: one file per target cluster,
-    /// next to the manifest.
-    #[arg(long, value_name = "FILE")]
-    journal: Option<PathBuf>,
 
     /// Validate the restore and show the plan without changing anything.
     #[arg(long)]
@@ -83,18 +81,18 @@ pub(super) async fn run(args: Restore) -> anyhow::Result<ExitCode> {
         replication_factor: args.replication_factor,
         configs: args.configs.clone(),
         cluster_options: args.cluster_options,
-        keep_offsets: args.keep_offsets,
+        allow_expiry: args.allow_expiry,
+        without_schemas: args.without_schemas,
         access: args.access,
-        journal: args.journal.clone(),
         dry_run: args.dry_run,
         timeout: args.connection.timeout,
     };
-    let terminal = Arc::new(Terminal::default());
-    let mut plan = block_in_place(|| RestorePlan::load(options, &*terminal))?;
+    let terminal = Terminal::default();
+    let mut plan = block_in_place(|| RestorePlan::load(options, &terminal))?;
     let client = args.connection.client().await?;
-    plan.check_registry(&client, &*terminal).await?;
+    plan.check_registry(&client).await?;
     tokio::select! {
-        result = Box::pin(ottla_backup::restore(&client, &plan, terminal.clone())) => result?,
+        result = Box::pin(ottla_backup::restore(&client, &plan, &terminal)) => result?,
         _ = tokio::signal::ctrl_c(), if !args.dry_run => {
             diagnose(&format!("ottla: {UNFINISHED}"));
             return Ok(ExitCode::from(INTERRUPTED));

@@ -10,7 +10,6 @@ use futures::FutureExt as _;
 use ottla_backup::{CreateOptions, RestoreOptions, RestorePlan, Selection, Silent, pattern};
 use ottla_client::Client;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -32,7 +31,7 @@ impl Year {
             .await?;
         self.until_healthy().await?;
 
-        let options = RestoreOptions { dir, ..Default::default() };
+        let options = RestoreOptions { dir, allow_expiry: true, ..Default::default() };
         let selection =
             Selection { topics: Vec::from_iter(pattern(COMPACTED)), ..Default::default() };
         restore(
@@ -44,15 +43,13 @@ impl Year {
         ensure!(
             live_keys(&self.read(COPY).await?.1)
                 == live_keys(&self.workload.topics[COMPACTED].records),
-            "the renumbered copy differs"
+            "the copy differs"
         );
 
         for topic in TOPICS.into_iter().chain([COPY]) {
             self.purge(topic).await?;
         }
-        let restoring = self.machines.interrupting(
-            restore(&client, RestoreOptions { keep_offsets: true, ..options }).boxed_local(),
-        );
+        let restoring = self.machines.interrupting(restore(&client, options).boxed_local());
         let working = async {
             retry("waiting for the topics", async || {
                 Ok(self.admin.describe_topic(INDEXED).await?)
@@ -67,7 +64,7 @@ impl Year {
 /// Interrupts the first attempt at a random time.
 async fn restore(client: &Client, options: RestoreOptions) -> anyhow::Result<()> {
     let plan = RestorePlan::load(options, &Silent)?;
-    let attempt = || ottla_backup::restore(client, &plan, Arc::new(Silent)).boxed_local();
+    let attempt = || ottla_backup::restore(client, &plan, &Silent).boxed_local();
     drop(timeout(Duration::from_millis(rand::random_range(0..2_000)), attempt()).await);
     retry("restoring a backup", async || {
         let topics = client.admin().list_topics().await?;

@@ -5,7 +5,7 @@ use ottla_chaos::process::Cluster;
 use std::io::Read as _;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn offsets_users_and_acls_are_restored_on_request() -> anyhow::Result<()> {
+async fn offsets_users_and_acls_are_restored() -> anyhow::Result<()> {
     let (old, dir) = (Cluster::start_patient_with(1, CLEANS).await?, tempfile::tempdir()?);
     let source = client(&old).await?;
     old.create_topic("mixed", 3, &[("retention.ms", "-1")]).await?;
@@ -25,7 +25,7 @@ async fn offsets_users_and_acls_are_restored_on_request() -> anyhow::Result<()> 
 
     let new = Cluster::start_patient_with(3, RESTS).await?;
     let target = client(&new).await?;
-    new.ottla(&["backup", "restore", &backup, "--access", "--keep-offsets"])?;
+    new.ottla(&["backup", "restore", &backup, "--access"])?;
     for (topic, partition) in [("mixed", 0), ("mixed", 1), ("mixed", 2), ("keyed", 0)] {
         let (expected, found) =
             (all(&source, topic, partition).await?, all(&target, topic, partition).await?);

@@ -58,7 +58,6 @@ async fn cancelled_and_aborted_records_are_not_shown() -> anyhow::Result<()> {
 async fn a_restored_queue_has_exactly_its_unfinished_jobs() -> anyhow::Result<()> {
     let (cluster, client) = one_node().await?;
     let job = |name: &'static str| ProducerRecord::value(name).job_id(name).routing_key("job");
-    // Deleted records make the restored offsets differ.
     super::send(&client, JOBS, 0..5).await?;
     client.admin().delete_records(JOBS, 0, Some(5)).await?;
     cluster.ottla(&["queue", "bind", JOBS, JOBS, "--routing-key", "job"])?;
