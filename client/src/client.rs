@@ -63,6 +63,7 @@ struct Shared {
     watcher: Watcher,
     /// The producer IDs that no conditional append is using, each with its next epoch.
     appenders: Mutex<Vec<(i64, i16)>>,
+    outputs: Arc<crate::outputs::Outputs>,
 }
 
 impl Client {
@@ -139,6 +140,10 @@ impl Client {
         Self::connect_with(network, None, bootstrap, options).await
     }
 
+    pub(crate) fn outputs(&self) -> &Arc<crate::outputs::Outputs> {
+        &self.shared.outputs
+    }
+
     pub(crate) async fn connect_with(
         network: Arc<dyn Network>,
         login: Option<&Login>,
@@ -165,6 +170,7 @@ impl Client {
                 refreshing: tokio::sync::Mutex::default(),
                 watcher: Watcher::default(),
                 appenders: Mutex::default(),
+                outputs: Arc::default(),
             }),
         };
         client.refresh_metadata(None, deadline).await?;

@@ -51,6 +51,7 @@ impl Client {
             partition,
             position: v1::OffsetPosition::Offset.into(),
             offset,
+            isolation: v1::IsolationLevel::ReadUncommitted.into(),
             ..Default::default()
         };
         let v1::ListOffsetsResponse { high_watermark, offset: next, timestamp_ms, .. } =

@@ -92,6 +92,7 @@ mod metadata;
 mod mirrors;
 mod offsets;
 mod options;
+mod outputs;
 pub mod processing;
 mod producer;
 mod queue;

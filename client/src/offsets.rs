@@ -59,8 +59,14 @@ impl Client {
     pub async fn extent(&self, topic: &str, partition: u32) -> Result<Extent, ClientError> {
         let at = async |position: Position| {
             let (topic, position) = (topic.to_owned(), position.into());
-            let request =
-                v1::ListOffsetsRequest { topic, partition, position, ..Default::default() };
+            let isolation = v1::IsolationLevel::ReadUncommitted.into();
+            let request = v1::ListOffsetsRequest {
+                topic,
+                partition,
+                position,
+                isolation,
+                ..Default::default()
+            };
             self.list_offsets("finding the offsets", request).await
         };
         let end = at(Position::Latest).await?;

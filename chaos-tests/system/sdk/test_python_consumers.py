@@ -223,3 +223,39 @@ def test_neither_a_pause_nor_a_timeout_skips_new_records(node, client, letters):
             assert (await anext(records)).text() == "new"
 
     asyncio.run(main())
+
+
+@pytest.mark.quick
+@pytest.mark.parametrize("reads_on", [True, False])
+def test_an_automatic_commit_does_not_pass_a_failed_output(client, letters, reads_on):
+    with (
+        pytest.raises(ottla.RecordTooLargeError),
+        client.consumer(letters, group=letters) as consumer,
+        client.producer() as producer,
+    ):
+        for record in consumer:
+            if record.text() == "b":
+                producer.send(letters, bytes(2_000_000))
+            if record.text() == "d" and not reads_on:
+                consumer.stop()
+    assert next_of_group(client, letters) in ("a", "b")
+
+
+@pytest.mark.quick
+def test_an_output_failure_that_was_handled_does_not_stop_commits(client, letters):
+    with client.consumer(letters, group=letters) as consumer:
+        for _ in consumer:
+            with pytest.raises(ottla.RecordTooLargeError):
+                client.send(letters, bytes(2_000_000))
+            consumer.stop()
+    assert next_of_group(client, letters) == "b"
+
+
+@pytest.mark.quick
+def test_a_start_at_the_end_survives_a_restart_before_the_first_commit(client, letters):
+    options = {"group": letters, "start": "latest", "auto_commit": False}
+    with client.consumer(letters, **options) as consumer:
+        while not (seen := consumer.poll(timeout=0.1)):
+            client.send(letters, "new")
+    with client.consumer(letters, **options) as consumer:
+        assert consumer.poll(timeout=30)[0].offset == seen[0].offset

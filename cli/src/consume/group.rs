@@ -10,8 +10,8 @@ use ottla_cli::failure::warn;
 use ottla_cli::output::{Format, count};
 use ottla_client::v1::ErrorReason;
 use ottla_client::{
-    Client, ConsumedBatch, Consumer, ConsumerEvent, Next, OffsetReset, StartPosition,
-    TopicPartition,
+    Client, ConsumedBatch, Consumer, ConsumerError, ConsumerEvent, Next, OffsetReset,
+    StartPosition, TopicPartition,
 };
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -89,6 +89,9 @@ async fn consumer(client: &Client, args: &Args, group: &str) -> anyhow::Result<C
     );
     let mut builder = Consumer::builder(client).group(group).reset(reset);
     builder = builder.isolation(args.isolation.into());
+    if args.skip_deleted {
+        builder = builder.skip_deleted();
+    }
     if !args.topics.is_empty() {
         builder = builder.subscribe(args.topics.iter().cloned());
     }
@@ -118,7 +121,8 @@ async fn ends(client: &Client, args: &Args) -> anyhow::Result<BTreeMap<TopicPart
     let ends = stream::iter(all).map(|one| async move {
         let (topic, partition) = (&*one.topic, one.partition);
         let start = client.offset_of(topic, partition, StartPosition::Start).await?;
-        let end = client.offset_of(topic, partition, StartPosition::End).await?;
+        let end =
+            client.offset_seen(topic, partition, StartPosition::End, args.isolation.into()).await?;
         let end = match args.until {
             Some(until) => until.of(client, &one, end).await?,
             None => end,
@@ -146,7 +150,7 @@ async fn print<W: Write>(
         printer.flush()?;
         let next = tokio::select! {
             biased;
-            next = consumer.next() => next?,
+            next = consumer.next() => next.map_err(explain)?,
             _ = others.tick(), if ends.is_some() => {
                 let ends = ends.as_ref().expect("guarded");
                 if is_read(client, group, consumer, ends).await? {
@@ -226,6 +230,17 @@ async fn is_read(
         })
     };
     Ok(behind.iter().all(is_committed))
+}
+
+fn explain(error: ConsumerError) -> anyhow::Error {
+    let is_out_of_range = matches!(error, ConsumerError::OutOfRange { .. });
+    let error = anyhow::Error::from(error);
+    match is_out_of_range {
+        true => error.context(
+            "the group's next records are gone (--skip-deleted continues at the earliest record)",
+        ),
+        false => error,
+    }
 }
 
 /// Reports events to the user, on standard error.

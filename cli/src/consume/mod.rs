@@ -8,6 +8,7 @@ mod printer;
 pub(crate) mod render;
 mod schemas;
 mod template;
+pub(crate) mod terminal;
 
 pub(crate) use position::{doubt, parse_from};
 
@@ -23,7 +24,8 @@ use std::process::ExitCode;
 /// In text format, each record is printed as its value and a newline, or according to --output. In
 /// JSON format, each record is an object with topic, offset, partition, timestamp, key, value and
 /// headers. Records are ordered within a partition; partitions are interleaved as records arrive.
-/// Partitions added later are read from their start, unless --until is set.
+/// Partitions added later are read from their start, unless --until is set. On a terminal, control
+/// characters in records are escaped; a pipe or a file gets the exact bytes.
 ///
 /// With --group, the command joins a consumer group: it shares partitions with the other members,
 /// resumes from the group's committed offsets, and commits what it has printed, including on SIGINT
@@ -41,7 +43,7 @@ Examples:
   ottla consume logs --routing-pattern '*.error'  # filter on the nodes
   ottla consume --pattern 'orders-.*' --group audit
   ottla consume orders --output '%t-%p@%o %d %k: %v\\n'
-  ottla consume orders --until end --isolation read-committed --format json \\
+  ottla consume orders --until end --format json \\
       | ottla produce copy --input json
 
 Placeholders and escapes for --output (other text is printed as is):
@@ -68,6 +70,11 @@ pub(crate) struct Args {
     /// session timeout.
     #[arg(long, value_name = "NAME", requires = "group")]
     instance: Option<String>,
+
+    /// Continue at the earliest record if the group's offset is out of range, for example because
+    /// retention deleted unread records. By default, that is an error.
+    #[arg(long, requires = "group")]
+    skip_deleted: bool,
 
     /// Start position in each partition: start, end, an offset, -N for the last N records, or
     /// @TIME. TIME is Unix time in milliseconds, a timestamp such as 2026-01-31T12:00:00+02:00 (UTC
@@ -97,7 +104,7 @@ pub(crate) struct Args {
     /// Transaction isolation level. read-uncommitted includes records of open and aborted
     /// transactions. read-committed skips aborted records and does not read past the start of an
     /// open transaction.
-    #[arg(long, value_name = "LEVEL", default_value = "read-uncommitted")]
+    #[arg(long, value_name = "LEVEL", default_value = "read-committed")]
     isolation: Isolation,
 
     #[command(flatten)]

@@ -1,6 +1,7 @@
 //! Prints records to standard output, in the requested format and up to the requested number.
 
 use super::template::Template;
+use super::terminal::displayed;
 use super::{Args, render, schemas};
 use anyhow::Context as _;
 use ottla_cli::output::Format;
@@ -115,10 +116,11 @@ impl<W: Write> Printer<W> {
             decoded.map_or(Cow::Borrowed(record), replace)
         };
         match &self.shape {
-            Shape::Raw => render::raw(out, &as_text(decoded)),
+            Shape::Raw => render::raw(out, &displayed(&as_text(decoded))),
             Shape::Json => render::json(out, topic, partition, record, decoded),
             Shape::Template(template, null) => {
-                template.write(out, topic, partition, &as_text(decoded), null)
+                let record = as_text(decoded);
+                template.write(out, topic, partition, (&record, &displayed(&record)), null)
             }
         }
         .context("writing to standard output")?;

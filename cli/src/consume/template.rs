@@ -47,13 +47,13 @@ impl Template {
         Ok(Self(pieces))
     }
 
-    /// Writes one record, without a newline of its own.
+    /// Writes one record, without a newline of its own. Its bytes come from `shown`.
     pub(super) fn write(
         &self,
         out: &mut impl Write,
         topic: &str,
         partition: u32,
-        record: &Record,
+        (record, shown): (&Record, &Record),
         null: &str,
     ) -> io::Result<()> {
         let bytes = |out: &mut dyn Write, bytes: Option<&Bytes>| match bytes {
@@ -66,11 +66,11 @@ impl Template {
                 Piece::Topic => out.write_all(topic.as_bytes())?,
                 Piece::Partition => write!(out, "{partition}")?,
                 Piece::Offset => write!(out, "{}", record.offset)?,
-                Piece::Key => bytes(out, record.key.as_ref())?,
+                Piece::Key => bytes(out, shown.key.as_ref())?,
                 Piece::KeyBytes => write!(out, "{}", length(record.key.as_ref()))?,
-                Piece::Value => bytes(out, record.value.as_ref())?,
+                Piece::Value => bytes(out, shown.value.as_ref())?,
                 Piece::ValueBytes => write!(out, "{}", length(record.value.as_ref()))?,
-                Piece::Headers => headers(out, &record.headers, null)?,
+                Piece::Headers => headers(out, &shown.headers, null)?,
                 Piece::Millis => write!(out, "{}", record.timestamp_ms)?,
                 Piece::Time => out.write_all(time(record.timestamp_ms).as_bytes())?,
             }
@@ -148,7 +148,9 @@ mod tests {
     fn shown(template: &str) -> String {
         let mut out = Vec::new();
         let template = Template::parse(template).expect("a template");
-        template.write(&mut out, "orders", 3, &record(), "NULL").expect("a vector takes it");
+        template
+            .write(&mut out, "orders", 3, (&record(), &record()), "NULL")
+            .expect("a vector takes it");
         String::from_utf8(out).expect("text")
     }
 

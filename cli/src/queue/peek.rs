@@ -46,7 +46,7 @@ pub(super) async fn run(args: &Peek) -> anyhow::Result<()> {
         let is_waiting = |job: &v1::ListedJob| job.state() == JobState::Waiting;
         let mut print = |record: &Record| {
             match args.connection.format {
-                Format::Text => render::raw(&mut out, record),
+                Format::Text => render::raw(&mut out, &crate::consume::terminal::displayed(record)),
                 Format::Json => render::json(&mut out, topic, partition, record, None),
             }
             .context("writing to standard output")

@@ -14,6 +14,7 @@ pub struct ConsumerBuilder {
     pub(super) group: Option<String>,
     pub(super) filter: Option<v1::RecordFilter>,
     pub(super) session_timeout_ms: u32,
+    pub(super) skips_deleted: bool,
     pub(super) subscription: Option<Subscription>,
     pub(super) assigned: Vec<(TopicPartition, Option<StartPosition>)>,
     /// The clock of the member's lease.
@@ -29,6 +30,7 @@ impl ConsumerBuilder {
             group: None,
             filter: None,
             session_timeout_ms: 0,
+            skips_deleted: false,
             subscription: None,
             assigned: Vec::new(),
             clock: ottla_host::boottime,
@@ -71,14 +73,22 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Sets where to start when there is no committed offset or it is out of range. Defaults to the
-    /// earliest available record.
+    /// Sets where to start when there is no committed offset. Defaults to the earliest available
+    /// record.
     pub fn reset(mut self, reset: OffsetReset) -> Self {
         self.options.reset = reset;
         self
     }
 
-    /// Sets the isolation level for transactional records. Defaults to `ReadUncommitted`.
+    /// Continues at the earliest record if the next offset is out of range, for example because
+    /// retention deleted unread records. By default, that is an
+    /// [error](crate::ConsumerError::OutOfRange).
+    pub fn skip_deleted(mut self) -> Self {
+        self.skips_deleted = true;
+        self
+    }
+
+    /// Sets the isolation level for transactional records. Defaults to `ReadCommitted`.
     pub fn isolation(mut self, isolation: IsolationLevel) -> Self {
         self.options.isolation = isolation;
         self

@@ -71,6 +71,7 @@ impl ConsumerBuilder {
             clock,
             filter,
             session_timeout_ms,
+            skips_deleted,
         } = self;
         options.check()?;
         let is_member = subscription.is_some();
@@ -93,6 +94,8 @@ impl ConsumerBuilder {
             filter,
             group: group.clone(),
             session_timeout_ms,
+            skips_deleted,
+            outputs: every.map(|_| client.outputs().watch()),
             shelf: Mutex::default(),
             news: Notify::new(),
             presence: Mutex::new(Presence { waiting: 0, last: Instant::now(), absent: false }),
@@ -243,6 +246,9 @@ impl Consumer {
         let _present = Present::new(&self.shared);
         let mut lease = self.shared.lease.subscribe();
         loop {
+            if let Some(outputs) = &self.shared.outputs {
+                outputs.on_request()?;
+            }
             let may = self.shared.may_hand_out();
             let (given, back) = self.shared.shelf.lock().give(wants, most, may);
             self.shared.give_back(back);
@@ -382,7 +388,10 @@ impl Consumer {
         let closing = async {
             let committed = if self.shared.group.is_some() && commits {
                 let progress = self.shared.shelf.lock().processed();
-                self.begin_commit(progress).await
+                match self.shared.await_outputs().await {
+                    Ok(()) => self.begin_commit(progress).await,
+                    Err(error) => Err(error.into()),
+                }
             } else {
                 Ok(())
             };

@@ -69,8 +69,9 @@ impl Consumer {
         partition: &TopicPartition,
         to: StartPosition,
     ) -> Result<(), ConsumerError> {
+        let (client, isolation) = (&self.shared.client, self.shared.options.isolation);
         let offset =
-            self.shared.client.offset_of(&partition.topic, partition.partition, to).await?;
+            client.offset_seen(&partition.topic, partition.partition, to, isolation).await?;
         let held = self.shared.shelf.lock().find(partition);
         let held = held.ok_or_else(|| ConsumerError::NotAssigned(vec![partition.clone()]))?;
         let at = StartPosition::Offset(offset);

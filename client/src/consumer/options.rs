@@ -24,10 +24,9 @@ const PARTITION_RECORDS: std::ops::RangeInclusive<u64> = 1024..=64 * 1024;
 /// [`ConsumerBuilder`](super::ConsumerBuilder).
 #[derive(Clone, Debug)]
 pub struct ConsumerOptions {
-    /// Where to start when there is no committed offset or it is out of range. Defaults to
-    /// `Earliest`.
+    /// Where to start when there is no committed offset. Defaults to `Earliest`.
     pub reset: OffsetReset,
-    /// The isolation level for transactional records. Defaults to `ReadUncommitted`.
+    /// The isolation level for transactional records. Defaults to `ReadCommitted`.
     pub isolation: IsolationLevel,
     /// The interval at which processed records are committed, or `None` for manual commits only. A
     /// record counts as processed once the application requests more. Defaults to 1 second.

@@ -11,7 +11,8 @@ use super::options::ConsumerOptions;
 use super::types::{Subscription, TopicPartition};
 use crate::consumer::fetch::shelf::{self, Held, Shelf};
 
-use crate::{Client, StartPosition};
+use crate::outputs::OutputWatch;
+use crate::{Client, ClientError, StartPosition};
 use ottla_proto::{PartitionId, v1};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -45,6 +46,9 @@ pub(super) struct Shared {
     pub(super) filter: Option<v1::RecordFilter>,
     /// 0 selects the node's default.
     pub(super) session_timeout_ms: u32,
+    pub(super) skips_deleted: bool,
+    /// Set if the consumer commits automatically.
+    pub(super) outputs: Option<Arc<OutputWatch>>,
     pub(super) shelf: Mutex<Shelf>,
     /// Notified when the application may get something new.
     pub(super) news: Notify,
@@ -69,6 +73,14 @@ impl Shared {
     /// Whether records may be handed out now: always, or while the member's lease lasts.
     pub(super) fn may_hand_out(&self) -> bool {
         self.lease.borrow().is_none_or(|until| (self.clock)() < until)
+    }
+
+    /// Waits for the records that the client's producers have accepted so far. Fails if an
+    /// automatic commit could pass the input of one that was not written.
+    pub(super) async fn await_outputs(&self) -> Result<(), ClientError> {
+        let Some(watch) = &self.outputs else { return Ok(()) };
+        self.client.outputs().flush().await;
+        watch.check()
     }
 
     pub(super) fn add(&self, partition: TopicPartition, id: Option<PartitionId>) -> Held {

@@ -62,8 +62,9 @@ impl fmt::Display for StartPosition {
 impl Client {
     /// Resolves a position in a partition to an offset.
     ///
-    /// An explicit offset is returned unchanged, without a request. After a failover, the call
-    /// waits until the new leader knows its high watermark.
+    /// The end is the high watermark, which may be beyond an open transaction; see
+    /// [`offset_seen`](Self::offset_seen). An explicit offset is returned unchanged, without a
+    /// request. After a failover, the call waits until the new leader knows its high watermark.
     ///
     /// # Errors
     ///
@@ -74,7 +75,7 @@ impl Client {
         partition: u32,
         position: StartPosition,
     ) -> impl Future<Output = Result<u64, ClientError>> + Send {
-        self.offset_seen(topic, partition, position, IsolationLevel::default())
+        self.offset_seen(topic, partition, position, IsolationLevel::ReadUncommitted)
     }
 
     /// Resolves a position to an offset for a reader with the given isolation level.

@@ -307,19 +307,20 @@ async fn reading_goes_on_over_broken_streams_and_other_leaders() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_gone_from_the_log_is_reset_as_was_said() {
+async fn deleted_records_are_skipped_only_on_request() {
     let cluster = cluster(1, 100).await;
     cluster.state.lock().log_start = 40;
     let builder = || async {
         let client = cluster.client().await;
         Consumer::builder(&client).assign_at(partition(0), StartPosition::Offset(10))
     };
-    let consumer = builder().await.build().await.expect("built");
+    let consumer =
+        builder().await.reset(OffsetReset::Latest).skip_deleted().build().await.expect("built");
     let reset = event(&consumer, |event| matches!(event, ConsumerEvent::Reset { .. })).await;
     assert!(matches!(reset, ConsumerEvent::Reset { from: 10, to: 40, .. }), "{reset:?}");
     assert_eq!(next(&consumer).await.offset, 40);
 
-    let consumer = builder().await.reset(OffsetReset::Fail).build().await.expect("built");
+    let consumer = builder().await.build().await.expect("built");
     let error = consumer.next_record().await.expect_err("gone");
     assert!(matches!(error, ConsumerError::OutOfRange { offset: 10, .. }), "{error}");
     consumer.seek(&partition(0), StartPosition::Start).await.expect("assigned");

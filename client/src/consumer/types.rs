@@ -80,8 +80,8 @@ pub enum ConsumerEvent {
     /// offsets can no longer be committed, so uncommitted records are redelivered to the next
     /// owner.
     Lost(Vec<TopicPartition>),
-    /// The requested offset is out of range, and the position was reset according to the reset
-    /// policy.
+    /// The requested offset is out of range, and reading continues at the earliest record. Reported
+    /// only with [`skip_deleted`](crate::ConsumerBuilder::skip_deleted).
     Reset {
         /// The affected partition.
         partition: TopicPartition,
@@ -113,7 +113,7 @@ pub enum Next {
     Event(ConsumerEvent),
 }
 
-/// Where to start reading when there is no committed offset or it is out of range.
+/// Where to start reading when there is no committed offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OffsetReset {
     /// Start at the earliest available record.
@@ -131,10 +131,10 @@ pub enum OffsetReset {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IsolationLevel {
     /// Read all records below the high watermark, including those of open and aborted transactions.
-    #[default]
     ReadUncommitted,
     /// Read only non-transactional records and those of committed transactions. The reader does not
     /// advance past an open transaction.
+    #[default]
     ReadCommitted,
 }
 
@@ -157,8 +157,8 @@ pub enum ConsumerError {
     /// must seek.
     #[error("no offset is committed for {0}")]
     NoOffset(TopicPartition),
-    /// The requested offset is out of range, and the reset policy is [`OffsetReset::Fail`]. The
-    /// application must seek.
+    /// The requested offset is out of range, for example because retention deleted unread records.
+    /// The partition is not read until the application seeks.
     #[error("offset {offset} of {partition} is not in the log: {error}")]
     OutOfRange {
         /// The affected partition.
@@ -195,7 +195,9 @@ pub enum ConsumerError {
     /// The group coordinator rejected the commit or could not be reached in time.
     #[error("offsets were not committed: {0}")]
     Commit(ClientError),
-    /// A request to a node failed.
+    /// A request to a node failed. Also returned if a producer of the same client failed to write a
+    /// record whose [`Delivery`](crate::Delivery) was dropped: automatic commits then stop until the
+    /// application requests records again.
     #[error(transparent)]
     Client(#[from] ClientError),
     /// The consumer is closed.

@@ -29,8 +29,10 @@ pub use record::{Acks, Delivered, Delivery, ProducerRecord, TrySendError, TrySen
 pub use topic::TopicProducer;
 pub use transaction::{Transaction, TransactionError};
 
+use crate::outputs::{Flush, Outputs, Receipt};
 use crate::{Client, ClientError};
-use futures::future::join_all;
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, join_all};
 use identities::Identities;
 use link::Links;
 use ottla_commitlog::format::{Compression, NewRecord};
@@ -192,7 +194,24 @@ impl Drop for Shared {
             outcomes.map(futures::FutureExt::now_or_never).filter(Option::is_none).count();
         if batches > 0 {
             tracing::warn!(batches, "a producer was dropped without a flush: records may be lost");
+            if let Some(outputs) = self.outputs() {
+                let receipt = Receipt::default();
+                receipt.clone().ignore();
+                outputs.fail(ClientError::MaybeWritten(Box::new(ClientError::Closed)), receipt);
+            }
         }
+    }
+}
+
+impl Shared {
+    fn outputs(&self) -> Option<&Arc<Outputs>> {
+        self.context.transactions.is_none().then(|| self.context.client.outputs())
+    }
+}
+
+impl Flush for Shared {
+    fn flush(&self) -> BoxFuture<'static, ()> {
+        join_all(self.queues.lock().iter().flat_map(|queue| queue.flush())).map(drop).boxed()
     }
 }
 
@@ -217,16 +236,18 @@ impl Producer {
             stats: Mutex::default(),
             transactions,
         });
-        Self {
-            shared: Arc::new(Shared {
-                context,
-                buffer,
-                order: Default::default(),
-                topics: Mutex::default(),
-                queues: Mutex::default(),
-                workers: Mutex::new(JoinSet::new()),
-            }),
+        let shared = Arc::new(Shared {
+            context,
+            buffer,
+            order: Default::default(),
+            topics: Mutex::default(),
+            queues: Mutex::default(),
+            workers: Mutex::new(JoinSet::new()),
+        });
+        if let Some(outputs) = shared.outputs() {
+            outputs.register(Arc::<Shared>::downgrade(&shared));
         }
+        Self { shared }
     }
 
     /// Returns a handle for writing to one topic.
@@ -288,8 +309,7 @@ impl Producer {
     ///
     /// Dropping the future does not cancel any sends.
     pub async fn flush(&self) {
-        let queues = self.shared.queues.lock().clone();
-        join_all(queues.iter().flat_map(|queue| queue.flush())).await;
+        self.shared.flush().await;
     }
 
     /// Stops accepting records and waits until every buffered record is acknowledged or has failed.
@@ -319,7 +339,8 @@ impl Producer {
 
     fn start_queue(&self, topic: &Topic, partition: u32) -> Arc<PartitionQueue> {
         let linger = self.shared.context.options.linger;
-        let queue = Arc::new(PartitionQueue::new(partition, linger));
+        let queue =
+            Arc::new(PartitionQueue::new(partition, linger, self.shared.outputs().cloned()));
         let mut queues = self.shared.queues.lock();
         if self.shared.buffer.is_closed() {
             queue.close();

@@ -5,10 +5,12 @@
 use super::pipeline::MAX_UNANSWERED;
 use super::record::{BatchOutcome, Delivery, SharedOutcome};
 use crate::ClientError;
+use crate::outputs::{Outputs, Receipt};
 use futures::FutureExt;
 use ottla_commitlog::format::{HEADER_LEN, NewRecord};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
 use tokio::time::{Instant, sleep_until};
@@ -35,10 +37,12 @@ pub(super) struct Batch {
     memory: OwnedSemaphorePermit,
     outcome: SharedOutcome,
     reply: oneshot::Sender<BatchOutcome>,
+    receipt: Receipt,
+    outputs: Option<Arc<Outputs>>,
 }
 
 impl Batch {
-    fn new(entry: Entry) -> Self {
+    fn new(entry: Entry, outputs: Option<Arc<Outputs>>) -> Self {
         let (reply, outcome) = oneshot::channel();
         Self {
             encoded: HEADER_LEN + entry.encoded,
@@ -49,13 +53,19 @@ impl Batch {
             memory: entry.memory,
             outcome: outcome.shared(),
             reply,
+            receipt: Receipt::default(),
+            outputs,
         }
     }
 
     /// Gives every record its outcome, and frees the memory.
     pub(super) fn complete(self, outcome: impl Into<BatchOutcome>) {
+        let outcome = outcome.into();
+        if let (Some(outputs), Some(error)) = (self.outputs, outcome.first_error()) {
+            outputs.fail(error.clone(), self.receipt);
+        }
         // Fails when all deliveries were dropped, which is allowed.
-        let _ = self.reply.send(outcome.into());
+        let _ = self.reply.send(outcome);
         drop(self.memory);
     }
 }
@@ -67,6 +77,8 @@ pub(super) struct PartitionQueue {
     state: Mutex<State>,
     /// Notified when the worker may have something to do.
     bell: Notify,
+    /// `None` for a transactional producer, whose transaction reports its failures.
+    outputs: Option<Arc<Outputs>>,
 }
 
 #[derive(Default)]
@@ -79,8 +91,8 @@ struct State {
 }
 
 impl PartitionQueue {
-    pub(super) fn new(partition: u32, linger: Duration) -> Self {
-        Self { partition, linger, state: Mutex::default(), bell: Notify::new() }
+    pub(super) fn new(partition: u32, linger: Duration, outputs: Option<Arc<Outputs>>) -> Self {
+        Self { partition, linger, state: Mutex::default(), bell: Notify::new(), outputs }
     }
 
     pub(super) fn partition(&self) -> u32 {
@@ -98,13 +110,19 @@ impl PartitionQueue {
                 batch.encoded += entry.encoded;
                 batch.records.push(entry.record);
                 batch.memory.merge(entry.memory);
-                return Delivery::new(self.partition, index, batch.outcome.clone());
+                return Delivery::new(
+                    self.partition,
+                    index,
+                    batch.outcome.clone(),
+                    batch.receipt.clone(),
+                );
             }
             batch.sealed = true;
             self.bell.notify_one();
         }
-        let batch = Batch::new(entry);
-        let delivery = Delivery::new(self.partition, 0, batch.outcome.clone());
+        let batch = Batch::new(entry, self.outputs.clone());
+        let delivery =
+            Delivery::new(self.partition, 0, batch.outcome.clone(), batch.receipt.clone());
         if state.closed {
             // Dropping the sender would mean "perhaps written", and it was not.
             batch.complete(Err(ClientError::Closed));
@@ -195,7 +213,6 @@ impl PartitionQueue {
 mod tests {
     use super::*;
     use ottla_commitlog::format::encoded_record_len;
-    use std::sync::Arc;
     use tokio::sync::Semaphore;
 
     const LINGER: Duration = Duration::from_millis(5);
@@ -209,7 +226,7 @@ mod tests {
     }
 
     fn queue() -> (PartitionQueue, Arc<Semaphore>) {
-        (PartitionQueue::new(0, LINGER), Arc::new(Semaphore::new(1 << 20)))
+        (PartitionQueue::new(0, LINGER, None), Arc::new(Semaphore::new(1 << 20)))
     }
 
     /// Appends to a batch that has room.

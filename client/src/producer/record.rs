@@ -1,5 +1,6 @@
 //! A record to write, and its outcome.
 
+use crate::outputs::Receipt;
 use crate::{ClientError, RecordHeader};
 use bytes::Bytes;
 use futures::FutureExt;
@@ -165,6 +166,13 @@ impl From<Written> for BatchOutcome {
 }
 
 impl BatchOutcome {
+    pub(super) fn first_error(&self) -> Option<&ClientError> {
+        match self {
+            Self::Whole(written) => written.as_ref().err(),
+            Self::Parts(parts) => parts.iter().find_map(|(_, written)| written.as_ref().err()),
+        }
+    }
+
     /// Outcome of one of its records.
     pub(super) fn of(&self, record: u64) -> Written {
         let (first, written) = match self {
@@ -191,11 +199,26 @@ pub struct Delivery {
     /// Position in its batch.
     index: u64,
     outcome: SharedOutcome,
+    /// Released with the result.
+    receipt: Option<Receipt>,
+}
+
+impl Drop for Delivery {
+    fn drop(&mut self) {
+        if let Some(receipt) = self.receipt.take() {
+            receipt.ignore();
+        }
+    }
 }
 
 impl Delivery {
-    pub(super) fn new(partition: u32, index: u64, outcome: SharedOutcome) -> Self {
-        Self { partition, index, outcome }
+    pub(super) fn new(
+        partition: u32,
+        index: u64,
+        outcome: SharedOutcome,
+        receipt: Receipt,
+    ) -> Self {
+        Self { partition, index, outcome, receipt: Some(receipt) }
     }
 
     /// Returns the partition the record is sent to.
@@ -210,6 +233,7 @@ impl Future for Delivery {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let outcome = std::task::ready!(self.outcome.poll_unpin(cx));
+        self.receipt = None;
         Poll::Ready(match outcome {
             Ok(outcome) => {
                 let partition = self.partition;

@@ -22,6 +22,7 @@ import { TopicService, type DescribeTopicResponse } from "./generated/ottla/v1/t
 import type { Endpoint } from "./generated/ottla/v1/types_pb.js";
 import type { Log } from "./logger.js";
 import { LongPolls } from "./long-polls.js";
+import { Outputs } from "./outputs.js";
 import { isTokenExpired, toError } from "./status.js";
 import { request, type Request, type Transport } from "./transport.js";
 
@@ -65,6 +66,7 @@ export function topicRecreated({ name, topicId }: TopicMetadata): NotFoundError 
 export class Cluster {
   /** The latest retriable error, until a request succeeds. It explains a wait for a shared lookup. */
   lastFailure?: OttlaError;
+  readonly outputs = new Outputs();
   readonly topics = new Cache<TopicMetadata>((name, known) => this.#loadTopic(name, known));
   readonly #coordinators = new Cache<FindCoordinatorResponse>((name, known) =>
     this.#loadCoordinator(name, known),

@@ -247,3 +247,41 @@ test("a failed onAssigned runs again, and an abort returns to its seek", async (
   await assert.rejects(aborted, SyntaxError);
   assert.deepEqual(await texts(consumer, 1), ["b"]);
 });
+
+test("an automatic commit does not pass a failed output", async (t) => {
+  const { client, write } = await setup(t);
+  await write("a", "b", "c");
+  await assert.rejects(async () => {
+    await using consumer = client.consumer("t", { group: "g" });
+    await using producer = client.producer();
+    for await (const record of consumer) await producer.enqueue("missing", record.value);
+  });
+  assert.deepEqual(await texts(client.consumer("t", { group: "g" }), 1), ["a"]);
+});
+
+test("an output failure that was handled does not stop commits", async (t) => {
+  const { client, write } = await setup(t);
+  await write("a", "b");
+  {
+    await using consumer = client.consumer("t", { group: "g" });
+    for await (const record of consumer) {
+      await assert.rejects(client.send("missing", record.value));
+      consumer.stop();
+    }
+  }
+  assert.deepEqual(await texts(client.consumer("t", { group: "g" }), 1), ["b"]);
+});
+
+test("a start at the end survives a restart before the first commit", async (t) => {
+  const { client, write } = await setup(t);
+  await write("old");
+  const options = { group: "g", start: "latest", autoCommit: false } as const;
+  const first = client.consumer("t", options);
+  let seen;
+  for (let number = 0; !seen; number++) {
+    await write(`new ${number}`);
+    [seen] = await first.poll({ timeoutMs: 100 });
+  }
+  await first.close();
+  assert.deepEqual(await texts(client.consumer("t", options), 1), [seen.text()]);
+});

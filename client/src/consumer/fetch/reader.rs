@@ -43,7 +43,7 @@ pub struct ReaderOptions {
     /// The ID of the topic to read. The reader does not switch to a re-created topic with the same
     /// name. Defaults to the ID the topic has when the reader is opened.
     pub topic_id: Option<TopicId>,
-    /// The isolation level for transactional records. Defaults to `ReadUncommitted`.
+    /// The isolation level for transactional records. Defaults to `ReadCommitted`.
     pub isolation: IsolationLevel,
 }
 
@@ -386,7 +386,7 @@ impl Client {
             max_bytes,
             max_wait_ms: u32::try_from(max_wait.as_millis()).unwrap_or(u32::MAX),
             format: v1::PayloadFormat::RecordBatches.into(),
-            allow_follower: false,
+            isolation: v1::IsolationLevel::ReadCommitted.into(),
             ..Default::default()
         };
         let deadline = Deadline::after(max_wait.saturating_add(self.options().request_timeout));

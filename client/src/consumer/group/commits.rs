@@ -73,11 +73,17 @@ impl Committer {
                     continue;
                 }
                 Asked::Commit(progress, reply) => (progress, Some(reply)),
-                Asked::Now => (shared.shelf.lock().processed(), None),
+                Asked::Now => {
+                    let progress = shared.shelf.lock().processed();
+                    (with_outputs(shared, progress).await, None)
+                }
                 Asked::Release(held) => {
                     let progress = shared.shelf.lock().release(&held);
                     released.extend(held);
-                    (if automatic { progress } else { Vec::new() }, None)
+                    (
+                        if automatic { with_outputs(shared, progress).await } else { Vec::new() },
+                        None,
+                    )
                 }
             };
             let named: Vec<Held> = progress.iter().map(|p| p.held.clone()).collect();
@@ -221,6 +227,16 @@ impl Committer {
         };
         self.link.commit(request, deadline).await
     }
+}
+
+/// Returns the offsets of an automatic commit, or none if their output may be missing.
+async fn with_outputs(shared: &Shared, progress: Vec<Progress>) -> Vec<Progress> {
+    if progress.is_empty() || shared.await_outputs().await.is_ok() {
+        return progress;
+    }
+    // A request that is waiting for records must return the error.
+    shared.news.notify_one();
+    Vec::new()
 }
 
 fn not_assigned(held: Vec<Held>) -> ConsumerError {

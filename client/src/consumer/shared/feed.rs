@@ -8,7 +8,7 @@ use crate::consumer::fetch::reader::{PartitionReader, ReaderOptions};
 use crate::consumer::fetch::shelf::Held;
 use crate::consumer::fetch::slot::Credits;
 use crate::consumer::shared::Shared;
-use crate::consumer::types::{ConsumerError, ConsumerEvent, OffsetReset, TopicPartition};
+use crate::consumer::types::{ConsumerError, ConsumerEvent, TopicPartition};
 use crate::{Client, ClientError, StartPosition};
 use ottla_proto::TopicId;
 use ottla_proto::v1::ErrorReason as R;
@@ -47,6 +47,7 @@ impl Feed {
         // Buffered records outlive their reader, and return their credit to its successor.
         let mut buffered = Credit::default();
         let mut backoff = Backoff::default();
+        let mut has_read = false;
         loop {
             let (error, read_something) = match self.open(at).await {
                 Ok(mut reader) => {
@@ -61,11 +62,19 @@ impl Feed {
                 Err(error) => (error, false),
             };
             if read_something {
-                backoff = Backoff::default();
+                (backoff, has_read) = (Backoff::default(), true);
             }
             let after = match error.is_unknown() {
                 true if has_begun => self.unknown(at, None, error).await,
                 true => self.unknown(at, Some(origin), error).await,
+                // Retention has moved the start since it was resolved, so nothing is skipped.
+                false
+                    if !has_read
+                        && origin == StartPosition::Start
+                        && error.is(R::OffsetOutOfRange) =>
+                {
+                    After::Again(origin)
+                }
                 false => self.after(at, error).await,
             };
             match after {
@@ -203,16 +212,14 @@ impl Feed {
 
     async fn reset(&self, shared: &Arc<Shared>, from: u64, error: ClientError) -> After {
         let partition = self.held.partition.clone();
-        let to = match shared.options.reset {
-            OffsetReset::Earliest => StartPosition::Start,
-            OffsetReset::Latest => StartPosition::End,
-            OffsetReset::Fail => {
-                let error = ConsumerError::OutOfRange { partition, offset: from, error };
-                shared.tell(|shelf| shelf.error(error));
-                return After::End;
-            }
-        };
-        match self.client.offset_of(&partition.topic, partition.partition, to).await {
+        if !shared.skips_deleted {
+            let error = ConsumerError::OutOfRange { partition, offset: from, error };
+            shared.tell(|shelf| shelf.error(error));
+            return After::End;
+        }
+        let start =
+            self.client.offset_of(&partition.topic, partition.partition, StartPosition::Start);
+        match start.await {
             Ok(offset) => {
                 let event = ConsumerEvent::Reset { partition, from, to: offset };
                 shared.tell(|shelf| {

@@ -98,7 +98,7 @@ impl Partitions {
                     position: wire_position.into(),
                     timestamp_ms,
                     offset,
-                    ..Default::default()
+                    isolation: v1::IsolationLevel::ReadUncommitted.into(),
                 };
                 let response = self.peers.list_offsets(&leader, request, deadline - Instant::now());
                 let response = self.while_leading((topic, id.index), &leader, response);

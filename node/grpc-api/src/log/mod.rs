@@ -161,10 +161,10 @@ fn read_from(allow_follower: bool) -> ReadFrom {
 
 fn isolation(level: i32) -> Result<Isolation, ApiError> {
     match v1::IsolationLevel::try_from(level) {
-        Ok(v1::IsolationLevel::Unspecified | v1::IsolationLevel::ReadUncommitted) => {
-            Ok(Isolation::ReadUncommitted)
+        Ok(v1::IsolationLevel::ReadUncommitted) => Ok(Isolation::ReadUncommitted),
+        Ok(v1::IsolationLevel::Unspecified | v1::IsolationLevel::ReadCommitted) => {
+            Ok(Isolation::ReadCommitted)
         }
-        Ok(v1::IsolationLevel::ReadCommitted) => Ok(Isolation::ReadCommitted),
         Err(_) => {
             let message = format!("unknown isolation level {level}");
             Err(ApiError::invalid(message))

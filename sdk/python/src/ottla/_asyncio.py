@@ -343,6 +343,7 @@ class AsyncClient(BaseClient, _Resource):
     async def send(self, topic: str, value: object, **options: Any) -> Position:
         """Writes a record, and waits until all in-sync replicas have it. See `SendOptions`."""
         record = PendingRecord(topic, value, **options)
+        record.is_awaited = True
         deadline = monotonic() + (
             self._core.send_timeout if record.timeout is None else record.timeout
         )

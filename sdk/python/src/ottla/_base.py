@@ -56,19 +56,14 @@ class ClientCore(Admin):
         self._children.add(child)
 
     async def close(self, is_clean: bool) -> None:
-        failure, has_lost_output = None, False
+        failure = None
         try:
             # Producers first, so that no input is committed before its output is written.
             for child in sorted(self._children, key=lambda it: not isinstance(it, ProducerCore)):
-                if isinstance(child, ConsumerCore) and has_lost_output:
-                    child.auto_commit = False
                 try:
                     await child.close(is_clean)
                 except OttlaError as error:
                     failure = failure or error
-                has_lost_output |= isinstance(child, ProducerCore) and bool(
-                    child.sender.first_error
-                )
             for cleanup in list(self.cluster.runtime.cleanups):
                 await cleanup.wait_async()
         finally:

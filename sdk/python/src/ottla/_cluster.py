@@ -22,6 +22,7 @@ from ._errors import (
     UnavailableError,
 )
 from ._partitioner import partition_for_key
+from ._outputs import Outputs
 from ._promise import log, wait_for_event
 from ._runtime import Runtime
 from ._transport import M, Transport
@@ -93,6 +94,7 @@ class Cluster:
     ) -> None:
         self.runtime, self.transport, self.timeout = runtime, transport, timeout
         self.nodes: dict[int, str] = {}
+        self.outputs = Outputs()
         self.topics = Cache(self._load_topic)
         self._coordinators = Cache(self._load_coordinator)
         self._bootstrap = bootstrap or DEV_NODES[:1]

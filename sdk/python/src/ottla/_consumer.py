@@ -12,6 +12,7 @@ from ._cluster import Cluster
 from ._errors import ClosedError, NotFoundError, OttlaError, PartitionsLostError
 from ._fetcher import Fetcher
 from ._group import SESSION_TIMEOUTS, Group, Partition
+from ._outputs import OutputWatch
 from ._promise import log
 from ._rebalance import RebalanceCallback, RebalanceListener
 from ._types import TopicPartition, milliseconds, require_positive
@@ -58,7 +59,8 @@ class ConsumerCore:
             pattern: Also subscribes the group to the topics that match this regular expression.
             partitions: Reads these instead of topics. With a group, it commits without joining.
             start: Where to start in a partition without a committed offset, once it is assigned.
-            auto_commit: Commits a record once the application asks for the next one.
+            auto_commit: Commits a record once the application asks for the next one, and the
+                client's producers have written what they had accepted by then.
             read_committed: Omits open and aborted transactions.
             skip_deleted: Continues after records that retention deleted before they were read.
             instance_id: Keeps the member's partitions across a quick restart.
@@ -102,6 +104,7 @@ class ConsumerCore:
         )
         self.group = Group(cluster, join, self._follow_group) if group else None
         self._commit_lock = asyncio.Lock()
+        self._outputs = OutputWatch()
         self._tasks: list[asyncio.Task[None]] = []
         self._errors: dict[Cursor, OttlaError] = {}
         self._fatal: OttlaError | None = None
@@ -122,6 +125,7 @@ class ConsumerCore:
     def start_request(self) -> bool:
         """Starts a request for records. Returns False once the consumer is stopped."""
         self.buffer.start_request()
+        self._outputs.on_request()
         if self.is_stopped:
             return False
         self.cluster.runtime.ensure_running()
@@ -164,6 +168,8 @@ class ConsumerCore:
         if self.is_open:
             return
         self.buffer.polled_at = boottime()
+        if self.group and self.auto_commit:
+            self.cluster.outputs.watches.add(self._outputs)
         if self.group and self._is_member:
             work = [self.group.run(), self.group.watch_session(), self._supervise(self.group)]
             work.append(self.cluster.warn_if_missing(self._topics))
@@ -315,7 +321,13 @@ class ConsumerCore:
         if cursor.partition not in self._starts:
             start = await self._fetcher.list_offset(cursor.partition, position)
             self._starts.setdefault(cursor.partition, start)
-        return self._starts[cursor.partition]
+        start = self._starts[cursor.partition]
+        # The next owner, or this consumer after a restart, would start at a later end.
+        if self.group and position == wire.OFFSET_POSITION_LATEST:
+            async with self._commit_lock:
+                if cursor.committed < 0:
+                    await self._commit(self.group, {cursor: start})
+        return start
 
     async def _select(self, partitions: tuple[tuple[str, int], ...]) -> list[Cursor]:
         """Returns the cursors of some assigned partitions, or of all if none is named."""
@@ -445,7 +457,9 @@ class ConsumerCore:
         if self.group and self.auto_commit:
             try:
                 async with self._commit_lock:
-                    await self._commit(self.group, self._uncommitted())
+                    due = self._uncommitted()
+                    if due and await self.cluster.outputs.are_written(self._outputs):
+                        await self._commit(self.group, due)
             except OttlaError as error:
                 log.warning("cannot commit in group %s: %s", self.group.join.group, error)
 
@@ -471,6 +485,7 @@ class ConsumerCore:
             else:
                 await self._auto_commit()
         finally:
+            self.cluster.outputs.watches.discard(self._outputs)
             for task in self._tasks:
                 task.cancel()
 

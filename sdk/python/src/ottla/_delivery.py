@@ -45,6 +45,7 @@ class PendingRecord(Promise[int]):
         "admission",
         "admitted_at",
         "headers",
+        "is_awaited",
         "is_reported",
         "key",
         "partition",
@@ -82,7 +83,8 @@ class PendingRecord(Promise[int]):
             raise TypeError(f"a topic must be str, not {type(topic).__name__}")
         if serializer and value is not None:
             value = serializer.encode(value)
-        self.topic, self.timeout, self.is_reported = topic, timeout, False
+        self.topic, self.timeout = topic, timeout
+        self.is_awaited = self.is_reported = False
         self.value = value if type(value) is bytes else encode(value)
         self.key = key if type(key) is bytes else encode(job_id if key is None else key)
         self.requested_partition = None if partition is None else index(partition)
@@ -135,6 +137,7 @@ class Delivery:
     def result(self, timeout: float | None = None) -> Position:
         """Waits until all in-sync replicas have the record."""
         record = self._record
+        record.is_awaited = True
         try:
             offset = record.result(timeout)
         except OttlaError as error:
@@ -150,5 +153,6 @@ class Delivery:
         self._record.on_done(lambda: callback(self))
 
     def __await__(self) -> Generator[Any, None, Position]:
+        self._record.is_awaited = True
         yield from self._record.wait_async().__await__()
         return self.result()

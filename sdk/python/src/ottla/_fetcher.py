@@ -48,7 +48,9 @@ class Fetcher:
     ) -> None:
         self.buffer = Buffer(lambda chunk: cluster.runtime.soon(self._free, chunk))
         self._cluster, self._partitions, self._skip_deleted = cluster, partitions, skip_deleted
-        self._isolation = wire.ISOLATION_LEVEL_READ_COMMITTED if read_committed else None
+        self._isolation = wire.ISOLATION_LEVEL_READ_UNCOMMITTED
+        if read_committed:
+            self._isolation = wire.ISOLATION_LEVEL_READ_COMMITTED
         self._buffer_bytes, self._used_bytes = int(buffer_bytes), 0
         self._slot_bytes = min(MAX_CHUNK_BYTES, self._buffer_bytes // 2 + 1)
         self._slots = asyncio.Semaphore(max(1, self._buffer_bytes // 2 // self._slot_bytes))
@@ -139,7 +141,8 @@ class Fetcher:
         cursor.chunks.add(chunk)
         self.buffer.chunks.append(chunk)
         self.buffer.wake()
-        end = response.last_stable_offset if self._isolation else response.high_watermark
+        is_committed = self._isolation == wire.ISOLATION_LEVEL_READ_COMMITTED
+        end = response.last_stable_offset if is_committed else response.high_watermark
         return offset, offset < end, pause
 
     def _free(self, chunk: Chunk) -> None:

@@ -76,6 +76,8 @@ class ProducerCore:
         self._total_bytes = 0
         self._is_scheduled = False
         self._is_accepting = not transactional_id
+        if not transactional_id:
+            cluster.outputs.drains.add(self._drain)
         if handle_signals and not transactional_id:
             _signals.flush_hooks.add(self._flush_before_termination)
             _signals.flush_before_termination()
@@ -166,6 +168,10 @@ class ProducerCore:
         for index, record in enumerate(records):
             record.key = record.value = record.headers = None
             record.settle(outcome + index if isinstance(outcome, int) else outcome)
+        # After the callbacks, which may have handled the error.
+        if isinstance(outcome, OttlaError) and records and not self.sender.transactional_id:
+            for watch in self.cluster.outputs.watches:
+                watch.on_failure(records, outcome)
         if self._inbox:
             self.cluster.runtime.soon(self._admit)
 
@@ -196,9 +202,11 @@ class ProducerCore:
         await self._drain()
         failures, forgotten = self._failures, self._forgotten_error
         self._failures, self._forgotten_error = [], None
-        for record in failures:
-            if not record.is_reported:
-                record.result()
+        unreported = [it for it in failures if not it.is_reported]
+        for record in unreported:
+            record.is_reported = True
+        for record in unreported:
+            record.result()
         if forgotten:
             raise forgotten
 
@@ -248,3 +256,4 @@ class ProducerCore:
             self.is_closed = True
             _signals.flush_hooks.discard(self._flush_before_termination)
             self.discard(ClosedError("the producer was closed", indefinite=True))
+            self.cluster.outputs.drains.discard(self._drain)

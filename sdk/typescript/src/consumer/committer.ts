@@ -1,6 +1,7 @@
 import { checkSignal, Mutex, withTimeout } from "../async.js";
 import type { Cluster } from "../cluster.js";
 import { PartitionsLostError } from "../errors.js";
+import { OutputWatch } from "../outputs.js";
 import type { Position } from "../record.js";
 import type { Coordinator, TransactionIdentity } from "./coordinator.js";
 import { nameOf, UNKNOWN, type Cursor } from "./cursor.js";
@@ -10,6 +11,7 @@ export const COMMIT_INTERVAL_MS = 1_000;
 
 /** Commits the offsets of a fetcher's partitions, one commit at a time. */
 export class Committer {
+  readonly outputs = new OutputWatch();
   readonly #commits = new Mutex();
   #hasLostRecords = false;
   #isClosing = false;
@@ -21,7 +23,9 @@ export class Committer {
     public autoCommit: boolean,
     /** Returns undefined for a consumer that is not a member. */
     private readonly memberEpoch: () => number | undefined,
-  ) {}
+  ) {
+    if (autoCommit) cluster.outputs.watches.add(this.outputs);
+  }
 
   /** Calls back while no commit is in flight. */
   whenIdle(callback: () => void): Promise<void> {
@@ -76,11 +80,27 @@ export class Committer {
 
   async commitAutomatically(): Promise<void> {
     try {
-      if (this.autoCommit && !this.#isClosing) await this.commitProcessed();
+      if (this.autoCommit && !this.#isClosing) await this.#commitWritten();
     } catch (error) {
       const subject = `cannot commit in group ${this.coordinator.settings.group}`;
       this.cluster.log.warnAbout(subject, `${subject}: ${error}`);
     }
+  }
+
+  /** Commits a start at the end, because the next owner would start at a later end. */
+  commitStart(cursor: Cursor, offset: bigint): Promise<void> {
+    if (cursor.committed !== UNKNOWN) return Promise.resolve();
+    return this.#commits.run(async () => {
+      if (cursor.committed === UNKNOWN) await this.#send(new Map([[cursor, offset]]));
+    });
+  }
+
+  /** Commits the processed records, unless their output may be missing. */
+  #commitWritten(): Promise<void> {
+    return this.#commits.run(async () => {
+      const due = this.#due();
+      if (due.size && (await this.cluster.outputs.areWritten(this.outputs))) await this.#send(due);
+    });
   }
 
   #due(limits?: Map<Cursor, bigint>): Map<Cursor, bigint> {
@@ -110,6 +130,11 @@ export class Committer {
   async close(): Promise<void> {
     this.#isClosing = true;
     const expired = () => this.cluster.timeoutError("the final commit", true);
-    if (this.autoCommit) await withTimeout(this.commitProcessed(), this.cluster.timeoutMs, expired);
+    try {
+      if (this.autoCommit)
+        await withTimeout(this.#commitWritten(), this.cluster.timeoutMs, expired);
+    } finally {
+      this.cluster.outputs.watches.delete(this.outputs);
+    }
   }
 }

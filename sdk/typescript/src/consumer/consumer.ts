@@ -55,9 +55,7 @@ export class Consumer implements AsyncIterable<ConsumedRecord>, AsyncDisposable 
   ) {
     const { group, fetch, autoCommit, callbacks } = settingsOf(topics, options);
     const coordinator = group && new Coordinator(cluster, group);
-    const fetcher = new Fetcher(cluster, fetch, coordinator, () =>
-      this.#committer?.commitAutomatically(),
-    );
+    const fetcher = new Fetcher(cluster, fetch, coordinator, () => this.#committer);
     this.#fetcher = fetcher;
     if (!coordinator) return;
     this.#committer = new Committer(
@@ -130,6 +128,7 @@ export class Consumer implements AsyncIterable<ConsumedRecord>, AsyncDisposable 
     if (this.#isLocked) throw new TypeError("cannot poll during a transaction");
     const { buffer } = this.#fetcher;
     buffer.advance();
+    this.#committer?.outputs.onRequest();
     this.#isPolling = true;
     try {
       if (!this.#isStopped) await this.open({ signal });
@@ -147,6 +146,7 @@ export class Consumer implements AsyncIterable<ConsumedRecord>, AsyncDisposable 
           continue;
         }
         if (this.#member?.error) throw this.#member.error;
+        this.#committer?.outputs.onRequest();
         const records = buffer.take(limit, leaseClock());
         this.#member?.pacer.onReturn(records.length);
         const leftMs = deadline - performance.now();

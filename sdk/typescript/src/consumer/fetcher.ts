@@ -35,6 +35,11 @@ interface Settings {
 // Limits the start offsets of partitions that are no longer assigned.
 const MAX_FORMER_STARTS = 10_000;
 
+interface StartCommitter {
+  commitAutomatically(): Promise<void>;
+  commitStart(cursor: Cursor, offset: bigint): Promise<void>;
+}
+
 /** Prefetches the assigned partitions into a buffer. */
 export class Fetcher {
   readonly buffer: FetchBuffer;
@@ -47,7 +52,7 @@ export class Fetcher {
     private readonly cluster: Cluster,
     private readonly settings: Settings,
     private readonly coordinator: Coordinator | undefined,
-    private readonly commit: () => Promise<void> | undefined,
+    private readonly committer: () => StartCommitter | undefined,
   ) {
     // The other half is for the responses to long polls.
     const budget = new MemoryBudget(Math.ceil(settings.bufferBytes / 2));
@@ -198,10 +203,12 @@ export class Fetcher {
     // A member whose every record outlasts the session could otherwise never commit one.
     const earlier = cursor.beforeLoss;
     const isAhead = earlier && earlier.committed <= committed && offset < earlier.processed;
-    cursor.beforeLoss = undefined;
     cursor.committed = committed;
+    if (this.settings.startsAtEnd) await this.committer()?.commitStart(cursor, offset);
+    checkSignal(signal);
+    cursor.beforeLoss = undefined;
     cursor.delivered = cursor.processed = isAhead ? earlier.processed : offset;
-    if (isAhead) await this.commit();
+    if (isAhead) await this.committer()?.commitAutomatically();
     return cursor.delivered;
   }
 

@@ -10,6 +10,7 @@ import {
 } from "../async.js";
 import { topicRecreated, unknownPartition, type Cluster } from "../cluster.js";
 import { BufferFullError, ClosedError, type OttlaError } from "../errors.js";
+import type { Failure } from "../outputs.js";
 import type { Position } from "../record.js";
 import { toError } from "../status.js";
 import { requireIntegers, requireName } from "../validate.js";
@@ -66,6 +67,8 @@ export class Accumulator {
   /** What the next flush throws. */
   #failure?: unknown;
   #reported?: { error: unknown };
+  /** The first enqueued record that has failed since the last flush. */
+  #unseen?: Failure;
 
   constructor(
     private readonly cluster: Cluster,
@@ -74,6 +77,7 @@ export class Accumulator {
   ) {
     const onComplete = this.#complete.bind(this);
     this.#context = { ...settings, cluster, identity, signal: this.#lifetime.signal, onComplete };
+    if (!settings.transactionalId) cluster.outputs.producers.add(this);
   }
 
   get hasRecords(): boolean {
@@ -272,14 +276,18 @@ export class Accumulator {
     if (!error) return;
     for (const record of records) record.delivery?.reject(error);
     if (!error.retriable) for (const topic of this.#topics.values()) topic.refreshAt = -Infinity;
-    if (this.settings.transactionalId) {
-      // The transaction cannot commit, and later batches could reuse this batch's sequences.
-      this.#failTransaction(error);
-    } else if (records.some((it) => !it.delivery)) {
+    // The transaction cannot commit, and later batches could reuse this batch's sequences.
+    if (this.settings.transactionalId) return this.#failTransaction(error);
+    const isEnqueued = records.some((it) => !it.delivery);
+    if (isEnqueued) {
       this.cluster.log.warn(`cannot write ${records.length} records: ${error}`);
       // One error represents all failures, so an indefinite one takes precedence.
       if (!this.#failure || error.indefinite) this.#failure = error;
     }
+    const failure = isEnqueued
+      ? (this.#unseen ??= { error, isSeen: false })
+      : { error, isSeen: true };
+    for (const watch of this.cluster.outputs.watches) watch.onFailure(failure);
   }
 
   #flushSenders(): (Promise<void> | undefined)[] {
@@ -311,7 +319,8 @@ export class Accumulator {
     const reportedBefore = this.#reported;
     await this.#wait(this.drain(), { signal, timeoutMs });
     if (this.#failure) this.#reported = { error: this.#failure };
-    this.#failure = undefined;
+    if (this.#unseen) this.#unseen.isSeen = true;
+    this.#failure = this.#unseen = undefined;
     // A failure that a concurrent flush has thrown may concern this caller's records too.
     if (this.#reported !== reportedBefore) throw this.#reported!.error;
   }
@@ -319,7 +328,7 @@ export class Accumulator {
   /** Rejects further records, and flushes. */
   close(signal?: AbortSignal): Promise<void> {
     this.#isClosed = true;
-    return this.flush({ signal });
+    return this.flush({ signal }).finally(() => this.cluster.outputs.producers.delete(this));
   }
 
   /** Rejects further records, and fails those that are not acknowledged. */
