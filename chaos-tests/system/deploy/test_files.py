@@ -54,6 +54,15 @@ monitoring: {podMonitor: true, rules: true, dashboard: true, labels: {release: p
 EXPOSURE = 30
 
 
+@pytest.mark.parametrize("name", ["ottla.rules.yml", "ottla.json"])
+def test_chart_needs_no_links_and_fails_without_its_files(name, tmp_path):
+    # Flux omits symbolic links from a Git source.
+    assert not [path for path in CHART.rglob("*") if path.is_symlink()]
+    chart = shutil.copytree(CHART, tmp_path / "chart")
+    (chart / "files" / name).unlink()
+    assert f"{name} is missing" in template(EVERYTHING, chart, status=None).stderr
+
+
 def test_chart():
     helm("lint", "--strict", CHART)
     default = documents(template().stdout)

@@ -51,7 +51,7 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 spec:
-  {{- .Files.Get "files/ottla.rules.yml" | fromYaml | toYaml | nindent 2 }}
+  {{- .Files.Get "files/ottla.rules.yml" | required "the chart's files/ottla.rules.yml is missing or empty" | fromYaml | toYaml | nindent 2 }}
 {{- end }}
 {{- if .Values.monitoring.dashboard }}
 ---
@@ -68,5 +68,5 @@ metadata:
     {{- end }}
 data:
   ottla.json: |
-    {{- .Files.Get "files/ottla.json" | nindent 4 }}
+    {{- .Files.Get "files/ottla.json" | required "the chart's files/ottla.json is missing or empty" | nindent 4 }}
 {{- end }}
