@@ -128,14 +128,17 @@ impl Node {
             .add_service(self.replicas.service())
             .add_service(health_service);
         let decoder = self.config.schema_decoder()?;
+        let hosts = ottla_http_api::hosts::AllowedHosts {
+            name: (!broker.authorizer().is_enforced()).then(|| self.config.advertised().host),
+            proxies: self.config.console_hosts.clone(),
+        };
         let console = self.config.has_console().then(|| Console {
             decoder,
             broker: Arc::clone(broker),
             peers: Arc::clone(&self.peers),
             routes: routes.clone(),
             allows_writes: self.config.console_writes.unwrap_or(self.config.dev),
-            advertised_host: self.config.advertised().host,
-            proxy_hosts: self.config.console_hosts.clone(),
+            hosts: hosts.clone(),
             requires_certificate: self.config.console_requires_certificate(),
         });
         let console = console.map_or_else(ottla_console::disabled, Console::router);
@@ -210,6 +213,7 @@ impl Node {
             let api = ottla_http_api::rest::router(
                 Arc::clone(broker),
                 requires_certificate,
+                hosts,
                 stop.clone(),
             );
             tokio::spawn(http::serve_rest(limited(port, Protocol::Rest), api, clients.clone()));

@@ -140,7 +140,7 @@ pub(crate) const DEPENDENCIES: Table = &[
     ("node/grpc-api", &["broker", "grpc", "host", "kafka", "proto"]),
     ("node/kafka-api", &["access", "broker", "commitlog", "host", "kafka", "proto"]),
     ("node/http-api", &["broker", "host", "proto", "schemas", "tls"]),
-    ("node/console", &["access", "broker", "grpc-api", "proto", "schemas"]),
+    ("node/console", &["access", "broker", "grpc-api", "http-api", "proto", "schemas"]),
     (
         "node",
         &[

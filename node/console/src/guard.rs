@@ -1,10 +1,9 @@
 //! Admits only browser calls from this node's own page and, without access control, only reads.
 
-use axum::http::uri::Authority;
 use axum::http::{HeaderMap, header};
+use ottla_http_api::hosts::AllowedHosts;
 use ottla_proto::ApiError;
 use ottla_proto::v1::ErrorReason;
-use std::net::IpAddr;
 
 /// Method name prefixes of read-only calls.
 const READ_ONLY_PREFIXES: [&str; 10] =
@@ -13,10 +12,7 @@ const READ_ONLY_PREFIXES: [&str; 10] =
 pub(super) struct Guard {
     pub(super) is_read_only: bool,
     pub(super) requires_certificate: bool,
-    /// The advertised host name. Set only without access control.
-    pub(super) name: Option<String>,
-    /// The `HOST[:PORT]` of each reverse proxy.
-    pub(super) proxies: Vec<String>,
+    pub(super) hosts: AllowedHosts,
 }
 
 impl Guard {
@@ -48,27 +44,18 @@ impl Guard {
         Ok(())
     }
 
-    /// Rejects other origins. Their CORS preflight already fails, which leaves DNS rebinding:
-    /// without logins, only the `Host` header distinguishes such a page from ours.
+    /// Rejects other origins. Their CORS preflight already fails, which leaves DNS rebinding.
     fn check_origin(&self, headers: &HeaderMap) -> Result<(), ApiError> {
-        let reject = |message: String| Err(ApiError::new(ErrorReason::AccessDenied, message));
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
-        let host = text(header::HOST).unwrap_or_default();
-        let is_proxy = |host: &str| self.proxies.iter().any(|it| it.eq_ignore_ascii_case(host));
         // Many proxies replace the `Host` header with the node's address.
+        let is_own = |from| text(header::HOST) == Some(from) || self.hosts.is_proxy(from);
         if let Some(origin) = text(header::ORIGIN)
-            && !origin.split_once("://").is_some_and(|(_, from)| from == host || is_proxy(from))
+            && !origin.split_once("://").is_some_and(|(_, from)| is_own(from))
         {
-            return reject(format!("the origin {origin} is not in `console_hosts`"));
+            let message = format!("the origin {origin} is not in `console_hosts`");
+            return Err(ApiError::new(ErrorReason::AccessDenied, message));
         }
-        let Some(name) = self.name.as_ref().filter(|_| !is_proxy(host)) else { return Ok(()) };
-        let host = host.parse::<Authority>();
-        let host = host.as_ref().map_or("", Authority::host);
-        let is_address = host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
-        if is_address || host.eq_ignore_ascii_case("localhost") || host.eq_ignore_ascii_case(name) {
-            return Ok(());
-        }
-        reject(format!("the host `{host}` is neither `{name}` nor in `console_hosts`"))
+        self.hosts.check(headers)
     }
 }
 
@@ -83,8 +70,10 @@ mod tests {
         Guard {
             is_read_only,
             requires_certificate: false,
-            name: name.map(str::to_owned),
-            proxies: vec!["tools.example.org".to_owned()],
+            hosts: AllowedHosts {
+                name: name.map(str::to_owned),
+                proxies: vec!["tools.example.org".to_owned()],
+            },
         }
     }
 

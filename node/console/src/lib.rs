@@ -23,6 +23,7 @@ use guard::Guard;
 use ottla_broker::Broker;
 use ottla_broker::auth::Session;
 use ottla_grpc_api::{GrpcPeers, Identified, Screened, Timed};
+use ottla_http_api::hosts::AllowedHosts;
 use ottla_schemas::Decoder;
 use std::sync::Arc;
 use tonic::service::Routes;
@@ -36,9 +37,7 @@ pub struct Console {
     pub routes: Routes,
     /// Whether the page may make changes without access control.
     pub allows_writes: bool,
-    pub advertised_host: String,
-    /// The `HOST[:PORT]` of each reverse proxy.
-    pub proxy_hosts: Vec<String>,
+    pub hosts: AllowedHosts,
     /// Whether the gRPC port admits only clients with a certificate.
     pub requires_certificate: bool,
     /// Set if an outside schema registry replaces the built-in one.
@@ -53,8 +52,7 @@ impl Console {
         let guard = Arc::new(Guard {
             is_read_only: !has_logins && !self.allows_writes,
             requires_certificate: self.requires_certificate,
-            name: (!has_logins).then_some(self.advertised_host),
-            proxies: self.proxy_hosts,
+            hosts: self.hosts,
         });
         // Settings that the page needs before its first call.
         let settings = serde_json::json!({

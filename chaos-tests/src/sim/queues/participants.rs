@@ -111,8 +111,9 @@ impl Participants {
         let mut stream =
             BufReader::new(SimNetwork::default().connect(&name(node), REST_PORT).await?);
         let (queue, length) = (self.queue, body.to_string().len());
-        let head =
-            format!("host: node\r\ncontent-type: application/json\r\ncontent-length: {length}");
+        let head = format!(
+            "host: localhost\r\ncontent-type: application/json\r\ncontent-length: {length}"
+        );
         stream
             .write_all(
                 format!("POST /v1/queues/{queue}/{action} HTTP/1.1\r\n{head}\r\n\r\n{body}")

@@ -232,7 +232,7 @@ async fn stalled_clients_block_no_request_and_use_up_no_delivery() -> anyhow::Re
         let socket = TcpSocket::new_v4()?;
         socket.set_recv_buffer_size(4_096)?;
         let mut stream = socket.connect(node.parse()?).await?;
-        let head = "host: node\r\ncontent-type: application/json";
+        let head = "host: localhost\r\ncontent-type: application/json";
         stream
             .write_all(format!("POST /v1/{path} HTTP/1.1\r\n{head}\r\n{rest}").as_bytes())
             .await?;
@@ -272,5 +272,15 @@ async fn a_recreated_queue_does_not_wait_for_the_long_poll_of_its_predecessor() 
         })
         .await?;
     }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_foreign_host_name_is_rejected() -> anyhow::Result<()> {
+    let (cluster, [node]) = start().await?;
+    cluster.create_topic(JOBS, 1, &[]).await?;
+    cluster.ottla(&["queue", "set", JOBS, "--topic", JOBS])?;
+    let status = |host| call(&node, ("GET", "queues/jobs"), &[("host", host)], &Value::Null);
+    assert_eq!((status("localhost:7601")?.0, status("other.example")?.0), (200, 403));
     Ok(())
 }

@@ -85,6 +85,10 @@ values file as floats, which would print as 1.34217728e+08. */ -}}
 {{- end -}}
 {{- if .Values.rest -}}
   {{- $_ := set $options "rest_listen" (print .Values.listenHost ":7601") -}}
+  {{- /* Without access control, the port accepts only the host names that it knows. */ -}}
+  {{- $name := include "ottla.name" . -}}
+  {{- $qualified := print $name "." .Release.Namespace -}}
+  {{- $_ := set $options "console_hosts" (join "," (list $name $qualified (print $qualified ".svc") (include "ottla.service" .))) -}}
 {{- end -}}
 {{- /* Ottla 0.4 cannot read a directory, and the option would override credentials in extraEnv. */ -}}
 {{- $usesVariables := include "ottla.isImage04" . -}}

@@ -11,6 +11,7 @@ mod registry;
 
 use axum::Router;
 
+use crate::hosts::AllowedHosts;
 use axum::extract::{Path, Request, State};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse as _, Response};
@@ -39,7 +40,7 @@ const OPENAPI: &str = include_str!("openapi.json");
 struct Api {
     broker: Arc<Broker>,
     requires_certificate: bool,
-
+    hosts: AllowedHosts,
     stop: CancellationToken,
 }
 
@@ -54,8 +55,13 @@ struct Call<T> {
 }
 
 /// The server must add the `Arc<Connection>` to each request.
-pub fn router(broker: Arc<Broker>, requires_certificate: bool, stop: CancellationToken) -> Router {
-    let api = Arc::new(Api { broker, requires_certificate, stop });
+pub fn router(
+    broker: Arc<Broker>,
+    requires_certificate: bool,
+    hosts: AllowedHosts,
+    stop: CancellationToken,
+) -> Router {
+    let api = Arc::new(Api { broker, requires_certificate, hosts, stop });
     Router::new()
         .route("/v1/topics/{topic}/records", post(records::produce))
         .route("/v1/topics/{topic}/keys/{key}", get(keys::get).put(keys::write).delete(keys::write))
@@ -104,6 +110,8 @@ impl Api {
         if headers.contains_key(header::ORIGIN) {
             return Err(ApiError::new(R::AccessDenied, "the REST API does not serve browsers"));
         }
+        // A page sends no `Origin` with a GET to its own name.
+        self.hosts.check(headers)?;
         if self.requires_certificate && !session.has_certificate() {
             let message = "this port requires a client certificate (`tls_client_auth`)";
             return Err(ApiError::new(R::AccessDenied, message));
