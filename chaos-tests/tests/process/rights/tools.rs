@@ -1,11 +1,12 @@
 //! Backups and debug bundles on a cluster that requires TLS and a login.
 
-use super::{Guarded, NAME, PASSWORD};
+use super::{Guarded, NAME, PASSWORD, acl};
 use crate::bundle::opened;
 use crate::plain::succeeded;
 use anyhow::Context as _;
 use ottla_access::{CLUSTER_NAME, Operation, ResourceKind};
 use ottla_chaos::process::binary;
+use ottla_client::v1;
 use serde_json::{Value, json};
 use std::io::Write as _;
 use std::net::TcpListener;
@@ -42,7 +43,19 @@ async fn a_backup_is_created_and_restored_with_a_login() -> anyhow::Result<()> {
         )
     };
     as_alice(&["produce", NAME], "one\ntwo\n")?;
-    as_alice(&["backup", "create", "backup"], "")?;
+    let back_up = || as_alice(&["backup", "create", "backup"], "");
+    let is_incomplete = |kind| back_up().is_err_and(|it| it.to_string().contains(kind));
+    assert!(is_incomplete("may hide topics"));
+    guarded.allow("alice", Operation::Read, ResourceKind::Topic, "*").await?;
+    assert!(is_incomplete("may hide groups"));
+    guarded.allow("alice", Operation::Describe, ResourceKind::Group, "*").await?;
+    let permission = v1::AclPermission::Deny.into();
+    let denial =
+        vec![v1::Acl { permission, ..acl("*", Operation::All, ResourceKind::Topic, "secret") }];
+    guarded.admin.alter_acls(denial.clone(), vec![]).await?;
+    assert!(is_incomplete("may hide topics"));
+    guarded.admin.alter_acls(vec![], denial).await?;
+    back_up()?;
     as_alice(&["backup", "restore", "backup", "--topic", NAME, "--as", "copy"], "")?;
     assert_eq!(
         as_alice(&["consume", "copy", "--from", "start", "--until", "end"], "")?,
@@ -59,6 +72,27 @@ async fn deleting_an_own_topic_causes_no_denied_request() -> anyhow::Result<()> 
     run(deletion.env("OTTLA_USER", "alice").env("OTTLA_PASSWORD", PASSWORD), "")?;
     let log = guarded.cluster.nodes()[0].log()?;
     assert!(log.contains("DeleteTopicRequest") && !log.contains("refused: "), "{log}");
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_producer_cannot_change_the_schema_that_validates_it() -> anyhow::Result<()> {
+    let guarded = Guarded::start().await?;
+    guarded.allow("alice", Operation::Write, ResourceKind::Topic, NAME).await?;
+    let alice = guarded.client_as("alice").await?;
+    let id = crate::schemas::register(&alice, NAME, "total").await?;
+    let set = [("schema.value.validation".to_owned(), "json".to_owned())].into();
+    guarded
+        .admin
+        .alter_topic(NAME, ottla_client::TopicChange { set, ..Default::default() })
+        .await?;
+    assert_eq!(crate::schemas::register(&alice, NAME, "total").await?, id);
+    let (admin, path) = (alice.admin(), format!("/subjects/{NAME}-value/versions"));
+    let anything = json!({ "schemaType": "JSON", "schema": "{}" }).to_string();
+    let denied = admin.call_registry("POST", &path, &anything).await;
+    assert!(format!("{denied:?}").contains("AlterConfigs"), "{denied:?}");
+    guarded.allow("alice", Operation::AlterConfigs, ResourceKind::Topic, NAME).await?;
+    assert_eq!(admin.call_registry("POST", &path, &anything).await?.status, 200);
     Ok(())
 }
 

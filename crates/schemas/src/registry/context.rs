@@ -12,7 +12,10 @@ use std::collections::BTreeSet;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Right<'a> {
     Read(&'a str),
+    /// Registering a schema, which may be a version already.
     Register(&'a str),
+    /// Needed in addition if the schema is new to the subject.
+    AddVersion(&'a str),
     Delete(&'a str),
     Configure(&'a str),
     /// Global settings, and imports.

@@ -46,6 +46,7 @@ impl Context<'_> {
         {
             return Ok(Outcome::new(&self.describe_version(subject, version)?, []));
         }
+        self.require(Right::AddVersion(subject))?;
         self.state.check_writable(subject)?;
         if self.state.mode(subject) == Mode::Import {
             return Err(Code::NotPermitted

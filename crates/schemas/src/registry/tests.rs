@@ -175,7 +175,8 @@ fn a_user_reads_only_its_subjects_and_their_references() {
     for (subject, body) in [("base", record("a")), ("own", referrer()), ("base", record("a b?"))] {
         registry.register(subject, body);
     }
-    registry.rights = Some(vec![Right::Read("own"), Right::Register("own")]);
+    registry.rights =
+        Some(vec![Right::Read("own"), Right::Register("own"), Right::AddVersion("own")]);
     assert_eq!(registry.run("GET /subjects"), json!(["own"]));
     assert_eq!(registry.run("GET /schemas").as_array().unwrap().len(), 1);
     assert_eq!(registry.run("GET /subjects/base/versions/1")["id"], 1);

@@ -4,12 +4,16 @@
 use crate::RequestContext;
 use crate::auth::Permission;
 use ottla_access::{Operation, Resource};
+use ottla_metadata::image::Image;
+use ottla_metadata::records::SchemaValidation;
 use ottla_proto::ApiError;
 use ottla_schemas::registry::{Caller, Right};
 use parking_lot::Mutex;
+use std::sync::Arc;
 
 pub(super) struct RegistryCaller {
     pub(super) context: RequestContext,
+    pub(super) image: Arc<Image>,
     pub(super) denial: Mutex<Option<ApiError>>,
 }
 
@@ -28,11 +32,25 @@ impl RegistryCaller {
                     .map(|it| on(it, subject));
                 others.find(|it| self.allows(it)).unwrap_or(on(Operation::Read, subject))
             }
-            Right::Register(subject) => on(Operation::Write, subject),
+            // Otherwise a producer could register a schema that accepts everything.
+            Right::AddVersion(subject) if self.is_validating(subject) => {
+                on(Operation::AlterConfigs, subject)
+            }
+            Right::Register(subject) | Right::AddVersion(subject) => on(Operation::Write, subject),
             Right::Delete(subject) => on(Operation::Delete, subject),
             Right::Configure(subject) => on(Operation::AlterConfigs, subject),
             Right::Administer => Permission::cluster(Operation::Alter),
         }
+    }
+
+    /// Whether a topic checks its records against the subject.
+    fn is_validating(&self, subject: &str) -> bool {
+        let topic =
+            ottla_schemas::subject_topic(subject).and_then(|it| self.image.topic_by_name(it));
+        topic.is_some_and(|topic| match subject.ends_with("-key") {
+            true => topic.config.schema_key_validation != SchemaValidation::None,
+            false => topic.config.schema_value_validation != SchemaValidation::None,
+        })
     }
 
     fn allows(&self, permission: &Permission<'_>) -> bool {

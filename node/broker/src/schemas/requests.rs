@@ -54,7 +54,11 @@ async fn serve(
 ) -> Decision {
     let (Call { broker, deadline, .. }, registry) = (call, &call.broker.schemas);
     let local = registry.local(broker);
-    let caller = RegistryCaller { context: call.context.clone(), denial: Default::default() };
+    let caller = RegistryCaller {
+        context: call.context.clone(),
+        image: call.broker.metadata.image(),
+        denial: Default::default(),
+    };
     if request.is_answered_by(&local.state, &caller) {
         return decide(call, &request, &local).await;
     }
@@ -128,7 +132,11 @@ async fn decide(
     let permits = if request.parses() { &broker.schemas.parsers } else { &broker.schemas.readers };
     let permit =
         timeout_at(deadline, Arc::clone(permits).acquire_owned()).await.map_err(|_| busy())?;
-    let caller = RegistryCaller { context: context.clone(), denial: Default::default() };
+    let caller = RegistryCaller {
+        context: context.clone(),
+        image: broker.metadata.image(),
+        denial: Default::default(),
+    };
     let (request, snapshot, cluster_id, now_ms) =
         (Arc::clone(request), Arc::clone(snapshot), broker.cluster_id.clone(), broker.now_ms());
     let work = move || {
