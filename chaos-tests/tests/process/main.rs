@@ -68,6 +68,7 @@ mod readers;
 mod reassignment;
 mod restarts;
 mod rights;
+mod safe_defaults;
 mod scenarios;
 mod schemas;
 mod settings;

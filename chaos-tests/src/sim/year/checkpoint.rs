@@ -29,7 +29,10 @@ pub(super) type Footprint = BTreeMap<&'static str, usize>;
 const MAX_GROWTH: usize = 3;
 
 /// How long an expired name may remain. Its coordinator may have restarted before each expiry check.
-const MAX_NAME_DAYS: i64 = 150;
+const MAX_OVERDUE_DAYS: u64 = 143;
+
+/// The default of `offsets_retention_ms`.
+const OFFSET_DAYS: u64 = 365;
 
 impl Year {
     pub(super) fn checkpoint(&mut self) -> LocalBoxFuture<'_, anyhow::Result<()>> {
@@ -152,12 +155,17 @@ impl Year {
         if topic == SHARES_TOPIC {
             ensure!(names.len() == CONSUMED.len(), "the queues are {names:?}");
         } else if [GROUPS_TOPIC, TRANSACTIONS_TOPIC].contains(&topic) {
+            let kept_days =
+                if topic == GROUPS_TOPIC { OFFSET_DAYS } else { DEFAULT_RETENTION_DAYS };
             for (name, used_ms) in &self.workload.temporary {
-                let days = (wall_clock_ms() - used_ms) / DAY_MS;
+                let days = ((wall_clock_ms() - used_ms) / DAY_MS).unsigned_abs();
                 match names.contains(name) {
-                    true => ensure!(days < MAX_NAME_DAYS, "{name} remains after {days} days"),
+                    true => ensure!(
+                        days < kept_days + MAX_OVERDUE_DAYS,
+                        "{name} remains after {days} days"
+                    ),
                     false => {
-                        ensure!(days.unsigned_abs() >= DEFAULT_RETENTION_DAYS, "{name} is lost")
+                        ensure!(days >= kept_days, "{name} is lost")
                     }
                 }
             }

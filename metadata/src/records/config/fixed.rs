@@ -68,7 +68,8 @@ pub(super) const FIXED: &[NodeOption] = &[
         "console_hosts",
         NodeValue::List,
         NodeDefault::None,
-        "The HOST or HOST:PORT of each reverse proxy through which browsers open the console.",
+        "The HOST or HOST:PORT of each reverse proxy in front of the console. Without access \
+         control, also any other name under which clients reach the console or the REST port.",
     ),
     fixed(
         "console_writes",
@@ -249,7 +250,7 @@ pub(super) const FIXED: &[NodeOption] = &[
     fixed(
         "offsets_retention_ms",
         MS,
-        NodeDefault::Number(7 * 24 * 3_600_000),
+        NodeDefault::Number(365 * 24 * 3_600_000),
         "How long committed offsets are kept after their group becomes empty or unsubscribes from \
          their topic. Must be the same on every node.",
     ),

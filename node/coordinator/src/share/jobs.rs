@@ -57,6 +57,8 @@ pub struct DeadLetterWrite {
     pub batch: LetterBatch,
     /// The destination.
     pub to: DeadLetters,
+    /// How long the queue keeps unfinished jobs.
+    pub keep_ms: u64,
     /// The users that have worked for the group, or set its length limit or TTL.
     pub workers: WorkerUsers,
 }

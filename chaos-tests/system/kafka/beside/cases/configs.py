@@ -55,7 +55,7 @@ def describe_broker_options(peer: Peer, version: int) -> None:
     names = ["auto.create.topics.enable", "default.replication.factor", "num.partitions"]
     names += ["log.retention.ms", "message.max.bytes", "min.insync.replicas"]
     ask("some", "1", names)
-    derived = ["broker.id", "offsets.retention.minutes", "transaction.max.timeout.ms"]
+    derived = ["broker.id", "transaction.max.timeout.ms"]
     derived += ["delete.topic.enable", "log.retention.hours", "offset.metadata.max.bytes"]
     ask("derived", "1", derived)
     ask("of all brokers", "", names)

@@ -102,6 +102,8 @@ pub struct GroupOptions {
     pub max_members: usize,
     /// Offsets that no member reads expire after this time.
     pub offsets_retention_ms: u64,
+    /// Beyond this many offsets, the longest unused expire early.
+    pub max_offsets: usize,
 }
 
 impl GroupOptions {
@@ -124,7 +126,8 @@ impl Default for GroupOptions {
             heartbeat_interval_ms: 500,
             heartbeats_per_second: 1_000,
             max_members: 1_000,
-            offsets_retention_ms: 7 * 24 * 3_600_000,
+            offsets_retention_ms: 365 * 24 * 3_600_000,
+            max_offsets: 100_000,
         }
     }
 }

@@ -18,6 +18,9 @@ pub const MAX_OFFSET_METADATA_BYTES: usize = 4096;
 /// Most metadata of one commit, in bytes. It is written together with other requests.
 pub const MAX_COMMIT_METADATA_BYTES: usize = 256 * 1024;
 
+/// Offsets last this long even beyond `max_offsets`, as they do in Kafka.
+const MIN_RETENTION_MS: u64 = 7 * 24 * 3_600_000;
+
 /// The sender of a commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Committer {
@@ -171,12 +174,13 @@ impl Groups {
         now: Now,
         limit: usize,
     ) -> Vec<Record> {
-        let mut records = Vec::new();
+        let (mut records, retention_ms) =
+            (Vec::new(), self.retention_ms(&has_classic_members, now));
         for (id, group) in self.groups.iter().filter(|(id, _)| !has_classic_members(id)) {
-            let old = group.old_offsets(now.wall_ms, self.options.offsets_retention_ms);
+            let old = group.old_offsets(now.wall_ms, retention_ms);
             let left = group.offsets.len() - old.len();
             records.extend(old.into_iter().map(|of| Record::Offset(id.clone(), of, None)));
-            if left == 0 && group.is_long_empty(now.wall_ms, self.options.offsets_retention_ms) {
+            if left == 0 && group.is_long_empty(now.wall_ms, retention_ms) {
                 records.push(Record::Group(id.clone(), None));
             }
             if records.len() >= limit {
@@ -184,6 +188,30 @@ impl Groups {
             }
         }
         records
+    }
+
+    /// Shortens the retention as far as needed to drop the offsets beyond `max_offsets`, so that
+    /// groups with random names cannot fill the memory.
+    fn retention_ms(&self, has_classic_members: impl Fn(&GroupId) -> bool, now: Now) -> u64 {
+        let (configured_ms, size) =
+            (self.options.offsets_retention_ms, |it: &Group| it.offsets.len().max(1));
+        let total: usize = self.groups.values().map(size).sum();
+        let mut excess = total.saturating_sub(self.options.max_offsets);
+        if excess == 0 {
+            return configured_ms;
+        }
+        let unused =
+            self.groups.iter().filter(|(id, it)| it.members.is_empty() && !has_classic_members(id));
+        let mut unused = Vec::from_iter(
+            unused.filter_map(|(_, it)| Some((it.record.empty_since_ms?, size(it)))),
+        );
+        unused.sort_unstable();
+        let newest_dropped = unused.into_iter().find(|(_, size)| {
+            excess = excess.saturating_sub(*size);
+            excess == 0
+        });
+        let age_ms = newest_dropped.map_or(0, |(since_ms, _)| now.wall_ms.saturating_sub(since_ms));
+        age_ms.max(MIN_RETENTION_MS).min(configured_ms)
     }
 }
 

@@ -37,7 +37,7 @@ pub struct QueueOptions {
 }
 
 impl Default for QueueOptions {
-    /// Leases and deliveries as in Kafka.
+    /// Leases and deliveries as in Kafka, and the repeat window as in SQS.
     fn default() -> Self {
         Self {
             lease_ms: 30_000,
@@ -48,7 +48,7 @@ impl Default for QueueOptions {
             max_open: 2_000_000,
             first_pause_ms: 1_000,
             longest_pause_ms: 3_600_000,
-            repeats_ms: 0,
+            repeats_ms: 300_000,
             is_ordered: false,
             priority_step_ms: None,
             ttl_ms: 0,

@@ -55,7 +55,8 @@ impl ShareShard {
         else {
             return;
         };
-        let to = entry.group.options().dead_letters.clone();
+        let options = entry.group.options();
+        let (to, keep_ms) = (options.dead_letters.clone(), options.keep_ms);
         let Some(queue) = entry.group.untouched(partition) else { return };
         let letters = match to {
             DeadLetters::Dropped if queue.drop_dead() => None,
@@ -76,6 +77,7 @@ impl ShareShard {
                 partition,
                 batch,
                 to,
+                keep_ms,
                 workers,
             })
         });

@@ -322,6 +322,35 @@ fn old_offsets_are_forgotten() {
 }
 
 #[test]
+fn an_idle_group_lasts_for_months_unless_there_are_too_many_offsets() {
+    const DAY_MS: u64 = 24 * 3_600_000;
+    let mut world = World::new(GroupOptions { max_offsets: 2, ..GroupOptions::default() });
+    let partition = PartitionId { topic: world.topic("t", 1), index: 0 };
+    let mut commit_and_wait = |group: &str, days| {
+        let commit = crate::group::consumer::Commit {
+            partition,
+            offset: 1,
+            leader_epoch: None,
+            metadata: String::new(),
+            standby: None,
+            retention_ms: 0,
+        };
+        let records =
+            world.groups.commit(&group.into(), &Committer::Anybody, vec![commit], world.now);
+        world.write(records.unwrap());
+        world.now.wall_ms += days * DAY_MS;
+        world.write(world.groups.forget_old_offsets(|_| false, world.now, 100));
+        Vec::from_iter(world.groups.committed().map(|(group, ..)| group.to_string())).concat()
+    };
+    assert_eq!(commit_and_wait("b", 100), "b");
+    assert_eq!(commit_and_wait("a", 100), "ab");
+    assert_eq!(commit_and_wait("c", 1), "ac", "the longest unused goes first");
+    assert_eq!(commit_and_wait("d", 1), "cd");
+    assert_eq!(commit_and_wait("e", 1), "cde", "none goes within a week");
+    assert_eq!(commit_and_wait("e", 364), "e");
+}
+
+#[test]
 fn a_client_can_extend_the_retention_of_its_offset_but_not_shorten_it() {
     let default_ms = GroupOptions::default().offsets_retention_ms;
     for (retention_ms, kept_ms) in [(1, default_ms), (3 * default_ms, 3 * default_ms)] {
