@@ -8,7 +8,6 @@ import pytest
 from system.harness import tools
 from system.harness.cluster import Cluster
 from system.harness.ports import reserve_ports
-from system.harness.wait import wait_until
 
 from .load import Load
 from .states import KINDS, TRANSACTION_TIMEOUT_MS, Lease, User

@@ -21,8 +21,8 @@ from ._errors import (
     OttlaError,
     UnavailableError,
 )
-from ._partitioner import partition_for_key
 from ._outputs import Outputs
+from ._partitioner import partition_for_key
 from ._promise import log, wait_for_event
 from ._runtime import Runtime
 from ._transport import M, Transport
