@@ -5,7 +5,7 @@
 //! after the cut. A read-committed fetch would hide the former and return the latter. So the tail
 //! is read uncommitted, twice: first for the markers, then for the records.
 
-use crate::batches::BatchWriter;
+use crate::batches::{BatchWriter, create_private_dir};
 use crate::manifest::{PartitionEntry, file_name};
 use crate::progress::Progress;
 use crate::records::{has_records, records_from};
@@ -30,7 +30,7 @@ pub(crate) struct Copied {
 
 impl Copied {
     pub(crate) fn new(dir: PathBuf, partition: u32, from: u64) -> io::Result<Self> {
-        std::fs::create_dir_all(&dir)?;
+        create_private_dir(&dir)?;
         let entry = PartitionEntry {
             partition,
             from,

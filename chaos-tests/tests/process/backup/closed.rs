@@ -53,7 +53,12 @@ fn a_restore_waits_for_space_and_applications_wait_for_it() -> anyhow::Result<()
         until_prints(&cluster, "topic list", "restoring").await?;
         end(&mut first)?;
         until_prints(&cluster, "cluster health", "closed until they are restored").await?;
-        until_prints(&cluster, &format!("{restore} --keep-offsets"), "Resume that restore").await?;
+        until_prints(
+            &cluster,
+            &format!("{restore} --config retention.ms=-1"),
+            "Resume that restore",
+        )
+        .await?;
         until_prints(&cluster, "consume t --until end --timeout 1s", "is being restored").await?;
         until_prints(&cluster, "get t key --timeout 1s", "is being restored").await?;
         cluster.node(1).disk()?.leave(80 * MIB)?;
