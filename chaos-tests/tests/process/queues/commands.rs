@@ -88,7 +88,7 @@ async fn a_restored_queue_has_exactly_its_unfinished_jobs() -> anyhow::Result<()
         send(&client, job(name)).await?;
     }
     let mut jobs = client.queue(JOBS).open();
-    for expected in ["dead", "redriven", "leased", "new"] {
+    for expected in ["redriven", "dead", "leased", "new"] {
         let job = next(&mut jobs).await?;
         assert_eq!((&*job.value_str(), job.deliveries), (expected, 1));
         job.accept().await?;

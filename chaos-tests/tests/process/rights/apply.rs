@@ -83,6 +83,7 @@ async fn teams_apply_their_own_files_and_nobody_locks_themselves_out() -> anyhow
         (&alice, "users.alice = {}\nusers.bob.superuser = true"),
         (&alice, &denial),
         (node, "[users.alice]"),
+        (&alice, by_acl),
     ] {
         let error = apply(admin, dir, text).await.expect_err(text);
         assert!(error.to_string().contains("lock out `alice`"), "{error}");
@@ -91,7 +92,7 @@ async fn teams_apply_their_own_files_and_nobody_locks_themselves_out() -> anyhow
     let changed = apply(
         &alice,
         dir,
-        &format!("{by_acl}users.alice.password_file = 'new'\nusers.eve.absent = true"),
+        &format!("{by_acl}users.alice.password_file = 'new'\nusers.eve.absent = true\nusers.bob.superuser = true"),
     )
     .await?;
     assert_eq!(changed[..3], ["password", "superuser", "allow"]);

@@ -55,7 +55,7 @@ pub(crate) struct LagMeter {
 }
 
 impl LagMeter {
-    /// Beyond `limit` partitions, the groups that sort last by name are only counted.
+    /// Beyond `limit` partitions, dormant groups and then the last by name are only counted.
     pub(crate) fn new(coordinator: GroupCoordinator, partitions: Partitions, limit: usize) -> Self {
         let (measured_at, latest) = Default::default();
         Self { coordinator, partitions, limit, measured_at, latest }
@@ -108,13 +108,12 @@ impl LagMeter {
 
 /// Returns the first `limit` entries in sorted order, and the number omitted.
 fn bounded(
-    mut all: Vec<(GroupId, PartitionId, Offset)>,
+    mut all: Vec<(bool, (GroupId, PartitionId, Offset))>,
     limit: usize,
 ) -> (Vec<(GroupId, PartitionId, Offset)>, usize) {
     all.sort();
     let left_out = all.len().saturating_sub(limit);
-    all.truncate(limit);
-    (all, left_out)
+    (all.into_iter().take(limit).map(|(_, offset)| offset).collect(), left_out)
 }
 
 fn lag(
@@ -141,8 +140,8 @@ mod tests {
     fn groups_beyond_the_limit_are_only_counted() {
         let id = PartitionId { topic: TopicId::from_wire(&[7; 16]).expect("16 bytes"), index: 0 };
         let of = |name: &str| (GroupId::from(name), id, 1);
-        let (latest, left_out) = bounded(vec![of("c"), of("a"), of("d"), of("b")], 3);
-        assert_eq!((latest, left_out), (vec![of("a"), of("b"), of("c")], 1));
-        assert_eq!(bounded(vec![of("a")], 3), (vec![of("a")], 0));
+        let all = ["c", "a", "e", "d", "b"].map(|name| (name == "a", of(name)));
+        assert_eq!(bounded(all.into(), 3), (vec![of("b"), of("c"), of("d")], 2));
+        assert_eq!(bounded(vec![(true, of("a"))], 3), (vec![of("a")], 0));
     }
 }

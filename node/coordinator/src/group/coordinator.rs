@@ -277,12 +277,13 @@ impl GroupCoordinator {
     }
 
     /// Returns the committed offsets of each partition that responds, without confirming leadership.
-    pub async fn offsets(&self) -> Vec<Vec<(GroupId, PartitionId, Offset)>> {
+    /// The flag says whether the group is dormant.
+    pub async fn offsets(&self) -> Vec<Vec<(bool, (GroupId, PartitionId, Offset))>> {
         let all = self.runtime.call_all(|shard, batch, reply| {
-            batch.respond(
-                reply,
-                batch.check_capacity().map(|()| shard.groups.committed().collect()),
-            );
+            let now = shard.now();
+            let flagged =
+                shard.groups.committed().map(|it| (shard.groups.is_dormant(&it.0, now), it));
+            batch.respond(reply, batch.check_capacity().map(|()| flagged.collect()));
         });
         all.await
     }

@@ -125,6 +125,12 @@ impl Groups {
         })
     }
 
+    /// Whether a group has neither had a member nor committed for a week. It may be abandoned.
+    #[must_use]
+    pub fn is_dormant(&self, id: &GroupId, now: Now) -> bool {
+        self.groups.get(id).is_some_and(|group| group.is_long_empty(now.wall_ms, MIN_RETENTION_MS))
+    }
+
     /// Deletes the committed and pending offsets of these partitions, whoever reads them.
     #[must_use]
     pub fn delete_offsets(&self, id: &GroupId, partitions: &BTreeSet<PartitionId>) -> Vec<Record> {

@@ -38,6 +38,8 @@ fn options() -> impl Strategy<Value = QueueOptions> {
             priority_step_ms,
             ttl_ms: ttl * 60,
             is_ordered,
+            // A shorter window cannot bring back the duplicates that a longer one dropped.
+            repeats_ms: 0,
             ..QueueOptions::default()
         },
     )
