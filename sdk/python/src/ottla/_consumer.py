@@ -29,6 +29,9 @@ POSITIONS = {"earliest": wire.OFFSET_POSITION_EARLIEST, "latest": wire.OFFSET_PO
 
 Offsets = Mapping[TopicPartition, int] | Mapping[tuple[str, int], int]
 
+# Marks an offset that only records where a group started. A seek takes precedence over it.
+START_METADATA = "ottla-start"
+
 # Limits the start offsets of partitions that are no longer assigned.
 MAX_FORMER_STARTS = 10_000
 
@@ -311,22 +314,27 @@ class ConsumerCore:
         return progress.delivered
 
     async def _first_offset(self, cursor: Cursor) -> int:
-        position = wire.OFFSET_POSITION_EARLIEST
+        partition, position = cursor.partition, wire.OFFSET_POSITION_EARLIEST
         if self.group:
-            found = await self.group.committed(cursor.partition)
-            cursor.committed = found.offsets[0].offset if found.offsets else -1
-            if found.offsets:
-                return cursor.committed
+            found, cursor.committed = await self.group.committed(partition), -1
+            for stored in found.offsets:
+                if stored.metadata == START_METADATA:
+                    return self._starts.get(partition, stored.offset)
+                cursor.committed = stored.offset
+                return stored.offset
             position = position if found.appeared else self._start
-        if cursor.partition not in self._starts:
-            start = await self._fetcher.list_offset(cursor.partition, position)
-            self._starts.setdefault(cursor.partition, start)
-        start = self._starts[cursor.partition]
+        if partition not in self._starts:
+            start = await self._fetcher.list_offset(partition, position)
+            self._starts.setdefault(partition, start)
+        start = self._starts[partition]
         # The next owner, or this consumer after a restart, would start at a later end.
         if self.group and position == wire.OFFSET_POSITION_LATEST:
             async with self._commit_lock:
                 if cursor.committed < 0:
-                    await self._commit(self.group, {cursor: start})
+                    offsets = {partition: start}
+                    await self.group.commit(
+                        offsets, lambda: self._owns(cursor), None, START_METADATA
+                    )
         return start
 
     async def _select(self, partitions: tuple[tuple[str, int], ...]) -> list[Cursor]:

@@ -177,6 +177,7 @@ class Group:
         offsets: dict[Partition, int],
         is_owner: Callable[[], bool],
         transaction: wire.TransactionOfProducer | None,
+        metadata: str = "",
     ) -> None:
         left, pauses = list(offsets), backoff()
         deadline = monotonic() + self._cluster.timeout
@@ -192,7 +193,11 @@ class Group:
             )
             for it in left[:MAX_OFFSETS_PER_COMMIT]:
                 request.offsets.add(
-                    topic=it.topic, topic_id=it.topic_id, partition=it.number, offset=offsets[it]
+                    topic=it.topic,
+                    topic_id=it.topic_id,
+                    partition=it.number,
+                    offset=offsets[it],
+                    metadata=metadata,
                 )
             try:
                 response = await self._cluster.call_fenced(

@@ -4,7 +4,7 @@ import { PartitionsLostError } from "../errors.js";
 import { OutputWatch } from "../outputs.js";
 import type { Position } from "../record.js";
 import type { Coordinator, TransactionIdentity } from "./coordinator.js";
-import { nameOf, UNKNOWN, type Cursor } from "./cursor.js";
+import { nameOf, START_METADATA, UNKNOWN, type Cursor } from "./cursor.js";
 import type { Fetcher } from "./fetcher.js";
 
 export const COMMIT_INTERVAL_MS = 1_000;
@@ -89,9 +89,10 @@ export class Committer {
 
   /** Commits a start at the end, because the next owner would start at a later end. */
   commitStart(cursor: Cursor, offset: bigint): Promise<void> {
-    if (cursor.committed !== UNKNOWN) return Promise.resolve();
     return this.#commits.run(async () => {
-      if (cursor.committed === UNKNOWN) await this.#send(new Map([[cursor, offset]]));
+      if (cursor.committed !== UNKNOWN) return;
+      const start = { ...cursor.partition, offset, metadata: START_METADATA };
+      await this.coordinator.commit([start], () => this.#epochAsOwner([cursor]));
     });
   }
 
@@ -113,15 +114,17 @@ export class Committer {
     return due;
   }
 
+  #epochAsOwner(cursors: Cursor[]): number | undefined {
+    if (cursors.every((it) => this.fetcher.owns(it))) return this.memberEpoch();
+    throw new PartitionsLostError("the member lost its partitions during a commit");
+  }
+
   async #send(
     due: Map<Cursor, bigint>,
     transaction?: TransactionIdentity,
     signal?: AbortSignal,
   ): Promise<void> {
-    const currentEpoch = () => {
-      if ([...due.keys()].every((it) => this.fetcher.owns(it))) return this.memberEpoch();
-      throw new PartitionsLostError("the member lost its partitions during a commit");
-    };
+    const currentEpoch = () => this.#epochAsOwner([...due.keys()]);
     const offsets = Array.from(due, ([cursor, offset]) => ({ ...cursor.partition, offset }));
     await this.coordinator.commit(offsets, currentEpoch, transaction, signal);
     for (const [cursor, offset] of due) cursor.committed = offset;

@@ -106,7 +106,7 @@ export class Coordinator {
 
   /** `currentEpoch` throws if the member has lost a partition, which the coordinator does not check. */
   async commit(
-    offsets: (Partition & { offset: bigint })[],
+    offsets: (Partition & { offset: bigint; metadata?: string })[],
     currentEpoch: () => number | undefined,
     transaction?: TransactionIdentity,
     signal?: AbortSignal,

@@ -46,3 +46,6 @@ export class Cursor {
     return { topic: this.partition.topic, partition: this.partition.partition };
   }
 }
+
+/** Marks an offset that only records where a group started. A seek takes precedence over it. */
+export const START_METADATA = "ottla-start";

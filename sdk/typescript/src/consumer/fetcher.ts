@@ -17,7 +17,15 @@ import { request } from "../transport.js";
 import { MemoryBudget } from "./budget.js";
 import { FetchBuffer } from "./buffer.js";
 import type { Coordinator } from "./coordinator.js";
-import { Cursor, keyOf, nameOf, UNKNOWN, type Partition, type PartitionKey } from "./cursor.js";
+import {
+  Cursor,
+  keyOf,
+  nameOf,
+  START_METADATA,
+  UNKNOWN,
+  type Partition,
+  type PartitionKey,
+} from "./cursor.js";
 import { FetchSession } from "./fetch-session.js";
 
 const ERROR_BACKOFF_MS = 1_000;
@@ -198,13 +206,13 @@ export class Fetcher {
   }
 
   async #initialize(cursor: Cursor, signal: AbortSignal): Promise<bigint> {
-    const { offset, committed } = await this.firstOffset(cursor, signal);
+    const { offset, committed, isStored } = await this.firstOffset(cursor, signal);
     checkSignal(signal);
     // A member whose every record outlasts the session could otherwise never commit one.
     const earlier = cursor.beforeLoss;
     const isAhead = earlier && earlier.committed <= committed && offset < earlier.processed;
     cursor.committed = committed;
-    if (this.settings.startsAtEnd) await this.committer()?.commitStart(cursor, offset);
+    if (this.settings.startsAtEnd && !isStored) await this.committer()?.commitStart(cursor, offset);
     checkSignal(signal);
     cursor.beforeLoss = undefined;
     cursor.delivered = cursor.processed = isAhead ? earlier.processed : offset;
@@ -215,16 +223,20 @@ export class Fetcher {
   async firstOffset(
     cursor: Cursor,
     signal?: AbortSignal,
-  ): Promise<{ offset: bigint; committed: bigint }> {
+  ): Promise<{ offset: bigint; committed: bigint; isStored: boolean }> {
     const found = await this.coordinator?.committed(cursor.partition, signal);
-    const committed = found?.offsets[0]?.offset ?? UNKNOWN;
-    if (committed !== UNKNOWN) return { offset: committed, committed };
+    const stored = found?.offsets[0];
+    if (stored?.metadata === START_METADATA) {
+      const offset = this.#starts.get(cursor.key) ?? stored.offset;
+      return { offset, committed: UNKNOWN, isStored: true };
+    }
+    if (stored) return { offset: stored.offset, committed: stored.offset, isStored: true };
     if (!this.#starts.has(cursor.key)) {
       const isEnd = this.settings.startsAtEnd && !found?.appeared.length;
       const start = await this.listOffset(cursor.partition, isEnd ? "latest" : "earliest", signal);
       if (!this.#starts.has(cursor.key)) this.#starts.set(cursor.key, start);
     }
-    return { offset: this.#starts.get(cursor.key)!, committed };
+    return { offset: this.#starts.get(cursor.key)!, committed: UNKNOWN, isStored: false };
   }
 
   /** Finds an end of the partition, or the first record from a timestamp on. */
