@@ -60,7 +60,7 @@ def test_chart_needs_no_links_and_fails_without_its_files(name, tmp_path):
     assert not [path for path in CHART.rglob("*") if path.is_symlink()]
     chart = shutil.copytree(CHART, tmp_path / "chart")
     (chart / "files" / name).unlink()
-    assert f"{name} is missing" in template(EVERYTHING, chart, status=None).stderr
+    assert f"{name} is missing" in template(EVERYTHING, chart, check=False).stderr
 
 
 def test_chart():

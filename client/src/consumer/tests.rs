@@ -326,6 +326,10 @@ async fn deleted_records_are_skipped_only_on_request() {
     consumer.seek(&partition(0), StartPosition::Start).await.expect("assigned");
     assert_eq!(next(&consumer).await.offset, 40);
 
+    let beyond = Consumer::builder(&cluster.client().await);
+    let beyond = beyond.assign_at(partition(0), StartPosition::Offset(200));
+    assert_eq!(next(&beyond.build().await.expect("built")).await.offset, 40);
+
     let nowhere = member(&cluster).await.reset(OffsetReset::Fail).build().await.expect("built");
     let error = nowhere.next_record().await.expect_err("nothing was committed");
     assert!(matches!(error, ConsumerError::NoOffset(_)), "{error}");

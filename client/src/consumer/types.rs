@@ -80,8 +80,9 @@ pub enum ConsumerEvent {
     /// offsets can no longer be committed, so uncommitted records are redelivered to the next
     /// owner.
     Lost(Vec<TopicPartition>),
-    /// The requested offset is out of range, and reading continues at the earliest record. Reported
-    /// only with [`skip_deleted`](crate::ConsumerBuilder::skip_deleted).
+    /// The requested offset is out of range, and reading continues at the earliest record. That needs
+    /// [`skip_deleted`](crate::ConsumerBuilder::skip_deleted), unless the offset is beyond the end
+    /// and the reset policy is [`OffsetReset::Earliest`].
     Reset {
         /// The affected partition.
         partition: TopicPartition,

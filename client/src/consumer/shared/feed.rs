@@ -8,7 +8,7 @@ use crate::consumer::fetch::reader::{PartitionReader, ReaderOptions};
 use crate::consumer::fetch::shelf::Held;
 use crate::consumer::fetch::slot::Credits;
 use crate::consumer::shared::Shared;
-use crate::consumer::types::{ConsumerError, ConsumerEvent, TopicPartition};
+use crate::consumer::types::{ConsumerError, ConsumerEvent, OffsetReset, TopicPartition};
 use crate::{Client, ClientError, StartPosition};
 use ottla_proto::TopicId;
 use ottla_proto::v1::ErrorReason as R;
@@ -212,15 +212,20 @@ impl Feed {
 
     async fn reset(&self, shared: &Arc<Shared>, from: u64, error: ClientError) -> After {
         let partition = self.held.partition.clone();
-        if !shared.skips_deleted {
-            let error = ConsumerError::OutOfRange { partition, offset: from, error };
-            shared.tell(|shelf| shelf.error(error));
-            return After::End;
-        }
+        // After a loss, the offset can be beyond the end. Starting over then skips nothing.
+        let may_continue = |start| {
+            shared.skips_deleted || start <= from && shared.options.reset == OffsetReset::Earliest
+        };
         let start =
             self.client.offset_of(&partition.topic, partition.partition, StartPosition::Start);
         match start.await {
+            Ok(offset) if !may_continue(offset) => {
+                let error = ConsumerError::OutOfRange { partition, offset: from, error };
+                shared.tell(|shelf| shelf.error(error));
+                After::End
+            }
             Ok(offset) => {
+                tracing::warn!(%partition, from, to = offset, "the offset is out of range");
                 let event = ConsumerEvent::Reset { partition, from, to: offset };
                 shared.tell(|shelf| {
                     shelf.begins_at(&self.held, self.number, offset);
