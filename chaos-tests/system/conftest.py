@@ -21,7 +21,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--nodes", default=5, type=int, help="in the tiering test")
     parser.addoption("--kube-context", help="use this cluster instead of a disposable one")
     parser.addoption("--kube-image", help="REPOSITORY:TAG of Ottla, for --kube-context")
-    parser.addoption("--write", action="store_true", help="update deploy/kubernetes/base")
+    parser.addoption("--write", action="store_true", help="update deploy/kubernetes/open")
 
 
 @pytest.hookimpl(tryfirst=True)

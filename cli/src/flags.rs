@@ -91,6 +91,23 @@ impl From<CompressionArg> for Compression {
     }
 }
 
+/// Parses a host name or an IP address that clients can connect to.
+///
+/// # Errors
+/// It is a wildcard, or has a scheme or a port.
+pub fn host(text: &str) -> anyhow::Result<String> {
+    if let Ok(ip) = text.trim_matches(['[', ']']).parse::<std::net::IpAddr>() {
+        anyhow::ensure!(!ip.is_unspecified(), "clients cannot connect to a wildcard address");
+        return Ok(ip.to_string());
+    }
+    anyhow::ensure!(
+        text.starts_with(|c: char| c.is_ascii_alphanumeric())
+            && text.chars().all(|c| c.is_ascii_alphanumeric() || ".-_".contains(c)),
+        "expected a host without a scheme or port"
+    );
+    Ok(text.to_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -34,6 +34,8 @@ x-cluster: &cluster
   OTTLA_VOTERS: 1=node-1:7401,2=node-2:7402,3=node-3:7403
   OTTLA_BOOTSTRAP: node-1:7401,node-2:7402,node-3:7403
   OTTLA_LOG_FORMAT: json
+  # The ports are published on loopback only, but other containers on the network have full access.
+  OTTLA_ALLOW_UNAUTHENTICATED: "true"
   # Read-only unless access control is on.
   OTTLA_CONSOLE: "true"
   OTTLA_LISTENERS_HOST_LISTEN: 0.0.0.0:7411

@@ -2,6 +2,7 @@
 #   docker compose -f deploy/compose/compose.yaml -f deploy/compose/secure.yaml up --build -d
 # To log in, see docs/start/installation.md#compose.
 x-secure: &secure
+  OTTLA_ALLOW_UNAUTHENTICATED: "false"
   OTTLA_TLS: require
   OTTLA_TLS_CA: /etc/ottla/certs/ca.pem
   OTTLA_TLS_CERTIFICATE: /etc/ottla/certs/node.pem

@@ -134,6 +134,8 @@ pub struct NodeConfig {
     pub console_hosts: Vec<String>,
     /// Whether the console may change something without access control.
     pub console_writes: Option<bool>,
+    /// Whether other hosts may use the ports without authenticating.
+    pub allow_unauthenticated: bool,
     /// Whether requests are refused that no ACL allows.
     pub access_control: AccessMode,
     /// Whether connections of clients and between nodes have TLS.

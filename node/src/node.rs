@@ -85,6 +85,7 @@ impl Node {
         levels: LogLevels,
     ) -> anyhow::Result<Self> {
         let Host { network, disk, databases, metadata_log, object_store, feature_levels } = host;
+        crate::preflight::check_safety(&config)?;
         let certificates = Certificates::open(config.listeners()).await?;
         // Ports first: a second process on the same ports must not touch data.
         let ports = Ports::bind(&config, &*network, &certificates).await?;

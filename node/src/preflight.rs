@@ -9,11 +9,27 @@ use ottla_tls::Tls;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+/// Rejects a configuration that would expose or lose records.
+pub(crate) fn check_safety(config: &NodeConfig) -> anyhow::Result<()> {
+    check_platform(std::env::consts::OS, config.dev)?;
+    Ok(config.check_exposure()?)
+}
+
+fn check_platform(os: &str, is_dev: bool) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        os == "linux" || is_dev,
+        "on {os}, only `ottla dev` is supported: after a failed sync, a node could take cached \
+         data for durable"
+    );
+    Ok(())
+}
+
 /// Checks the options and the files that they name, except the data directories. Blocks.
 ///
 /// # Errors
-/// An invalid log filter or bucket; certificates, keys or credentials that cannot be used.
+/// An unsafe configuration; an invalid log filter or bucket; certificates, keys or credentials that cannot be used.
 pub fn check_options(config: &NodeConfig) -> anyhow::Result<()> {
+    check_safety(config)?;
     log_filter::filter(&config.log_level)?;
     let with_tls = config.listeners().into_iter().filter(|listener| listener.mode != TlsMode::Off);
     let defects = with_tls.flat_map(|listener| Tls::check(&listener.tls));
@@ -42,4 +58,17 @@ pub fn check(config: &NodeConfig) -> anyhow::Result<Vec<PathBuf>> {
         metadata.path.display()
     );
     Ok(blank)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_development_clusters_run_on_macos() {
+        check_platform("linux", false).expect("supported");
+        check_platform("macos", true).expect("for development");
+        let error = check_platform("macos", false).expect_err("unsafe");
+        assert!(error.to_string().contains("only `ottla dev`"));
+    }
 }

@@ -47,6 +47,10 @@ impl Node {
         if node.place.disk.is_none() && !options.contains("disk_alert_free_bytes") {
             options.insert_str(0, "disk_alert_free_bytes = 0\n");
         }
+        // Only the test's own namespaces can reach such an address.
+        if !grpc.ip().is_loopback() && !options.contains("access_control") {
+            options.insert_str(0, "allow_unauthenticated = true\n");
+        }
         let mut config = format!(
             "node_id = {id}\ncluster_id = \"process-test\"\ndata_dir = {data:?}\n\
              rack = \"rack-{id}\"\nlisten = \"{grpc}\"\nhttp_listen = \"{http}\"\n{options}\n[voters]\n"

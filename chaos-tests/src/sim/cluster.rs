@@ -216,6 +216,7 @@ fn config(
         // In the working directory of this process, by a path that is the same in each run.
         ("data_dir", format!("/proc/self/cwd/{}", name(node))),
         ("rack", super::shared::rack(node)),
+        ("allow_unauthenticated", "true".to_owned()),
         ("listen", format!("0.0.0.0:{GRPC_PORT}")),
         ("http_listen", format!("0.0.0.0:{HTTP_PORT}")),
         ("kafka_listen", format!("0.0.0.0:{KAFKA_PORT}")),

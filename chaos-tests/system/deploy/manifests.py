@@ -21,6 +21,10 @@ SECURE = """
 security: {certificates: ottla-certs, passwordSecret: ottla-superuser}
 """
 
+OPEN = """
+security: {enabled: false}
+"""
+
 
 def helm(*arguments, values=None, tool="helm", **options):
     extra = [] if values is None else ["--values", "-"]

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from .manifests import ARGO_CD, SECURE, check_schemas, documents, template
+from .manifests import ARGO_CD, OPEN, SECURE, check_schemas, documents, template, variables
 
 pytestmark = pytest.mark.deploy
 
@@ -27,7 +27,7 @@ def test_only_argo_cd_gets_its_hooks(tool: str) -> None:
     """kubectl would create `ottla-founded` before the cluster exists."""
 
     def render(hooks: str, flags: list[str]) -> str:
-        values = f"foundCluster: true\nargoCD: {{hooks: {hooks}}}"
+        values = f"{SECURE}foundCluster: true\nargoCD: {{hooks: {hooks}}}"
         return str(template(values, flags=flags, tool=tool).stdout)
 
     plain, with_hooks = render("auto", []), render("auto", ARGO_CD)
@@ -53,3 +53,21 @@ def test_declarations_keep_their_text_and_restart_no_pod() -> None:
     data = objects["ConfigMap", source["name"]]["data"]
     assert {it["path"]: data[it["key"]] for it in source["items"]} == files
     assert objects["StatefulSet", "ottla"] == documents(template().stdout)["StatefulSet", "ottla"]
+
+
+@pytest.mark.parametrize("flags", [[], ARGO_CD])
+def test_the_default_is_secured_and_renders_no_secret(flags: list[str]) -> None:
+    text = template(flags=flags).stdout
+    objects = documents(text)
+    check_schemas(objects)
+    options = variables(objects)
+    assert (options["OTTLA_TLS"], options["OTTLA_ACCESS_CONTROL"]) == ("require", "on")
+    assert "OTTLA_ALLOW_UNAUTHENTICATED" not in options
+    assert "--require-tls" in objects["Pod", "ottla-secrets"]["spec"]["containers"][0]["args"]
+    # Otherwise each sync would replace them.
+    assert text == template(flags=flags).stdout and "kind: Secret" not in text
+
+
+@pytest.mark.parametrize("values", [OPEN, "security: {accessControl: observe}"])
+def test_only_explicit_values_open_the_ports(values: str) -> None:
+    assert variables(documents(template(values).stdout))["OTTLA_ALLOW_UNAUTHENTICATED"] == "true"

@@ -11,7 +11,7 @@ import yaml  # type: ignore[import-untyped]
 from system.harness.process import run
 
 from .engine import Failed
-from .manifests import CHART, SECURE, check_schemas, documents, template, variables
+from .manifests import CHART, OPEN, SECURE, check_schemas, documents, template, variables
 
 pytestmark = pytest.mark.deploy
 
@@ -20,20 +20,23 @@ REJECTED = {
     "replicas: 2": "must not be fewer than voters",
     "clusterId: no spaces": "clusterId",
     "options: {node_id: 7}": "node_id",
-    "image: {tag: 0.3.0}": "needs Ottla 0.4",
+    OPEN + "image: {tag: 0.3.0}": "needs Ottla 0.4",
     "extraEnv: [{name: OTTLA_CLUSTER_ID, value: a}]": "already set OTTLA_CLUSTER_ID",
     "foundCluster: 'false'": "foundCluster",
     "skipChecks: always": "skipChecks",
     "apply: {files: {shop: {toml: a}}}": "escape the dots",
     "apply: {files: {../shop.toml: a}}": "must be a relative path",
-    "{image: {tag: 0.4.0}, apply: {configMap: a}}": "needs Ottla 0.5",
+    "image: {tag: 0.5.0}": "security.enabled=false",
+    "security: {enabled: false, certificates: a}": "conflicts with security.certificates",
+    "external: {type: NodePort}": "cannot name the addresses",
+    OPEN + "image: {tag: 0.4.0}\napply: {configMap: a}": "needs Ottla 0.5",
     "replica: 3": "replica",
     "options: {advertise: 'a:7401'}": "options.advertise would give every pod the same",
     "options: {kafka_advertise: 'a:9092'}": "options.kafka_advertise would give every pod",
     "options: {listeners_b2_advertise: 'a:1'}": "options.listeners_b2_advertise would give",
     "options: {hot_tail_bytes: 9223372036854775807}": "put the value in quotes",
     "options: {hot_tail_bytes: 1.5}": "hot_tail_bytes",
-    "{options: {listeners_external_listen: 'a:1'}, external: {type: NodePort}}": "conflicts",
+    OPEN + "options: {listeners_external_listen: 'a:1'}\nexternal: {type: NodePort}": "conflicts",
     "external: {type: Ingress}": "type",
     "external: {type: NodePort, protocols: []}": "protocols",
     "external: {type: LoadBalancer}": "needs external.host",
@@ -49,21 +52,21 @@ REJECTED = {
     "external: {type: NodePort, host: a, kafkaNodePortBase: 30012}": "node ports overlap",
     "external: {type: NodePort, host: a, kafkaNodePortBase: 65533}": "exceeds 65535",
     "external: {type: NodePort, loadBalancerSourceRanges: [10.0.0.0/8]}": "need external.type",
-    "external: {type: NodePort, annotations: {a: '{host}'}}": "{host} in the annotation a",
-    "external: {type: NodePort, tls: require}": "needs external.certificates",
+    OPEN + "external: {type: NodePort, annotations: {a: '{host}'}}": "{host} in the annotation a",
+    OPEN + "external: {type: NodePort, tls: require}": "needs external.certificates",
     "external: {type: NodePort, tls: 'off', certificates: a}": "need TLS",
-    "external: {type: NodePort, certificates: a, clientAuth: required}": "need a CA",
-    "external: {type: NodePort, authentication: [scram]}": "needs access control",
+    OPEN + "external: {type: NodePort, certificates: a, clientAuth: required}": "need a CA",
+    OPEN + "external: {type: NodePort, authentication: [scram]}": "needs access control",
     SECURE + "external: {type: NodePort, authentication: [oauth]}": "options.oauth_jwks",
-    "monitoring: {basicAuth: a}": "need TLS",
+    OPEN + "monitoring: {basicAuth: a}": "need TLS",
     SECURE + "monitoring: {basicAuth: a, clientCertificate: b}": "only one of",
 }
 
 # Values, and the (gRPC, Kafka) addresses that the last pod advertises. Its Kubernetes node has
 # the address 192.0.2.1.
 ADVERTISED = {
-    "{replicas: 9, external: {type: NodePort}}": ("192.0.2.1:30019", "192.0.2.1:30059"),
-    "{listenHost: '[::]', external: {type: NodePort, protocols: [kafka]}}": (
+    OPEN + "replicas: 9\nexternal: {type: NodePort}": ("192.0.2.1:30019", "192.0.2.1:30059"),
+    OPEN + "listenHost: '[::]'\nexternal: {type: NodePort, protocols: [kafka]}": (
         None,
         "[192.0.2.1]:30053",
     ),
@@ -164,7 +167,7 @@ def test_journal_volume():
     ],
 )
 def test_bucket_credentials(values: str, expected: str | None) -> None:
-    objects = render("bucket: {credentialsSecret: a}\n" + values)
+    objects = render(SECURE + "bucket: {credentialsSecret: a}\n" + values)
     assert variables(objects).get("OTTLA_REMOTE_STORAGE_CREDENTIALS") == expected
 
 
@@ -176,7 +179,7 @@ def test_ids_can_be_left_to_the_platform():
 def test_annotations() -> None:
     objects = render(ANNOTATED)
     # Validation is slow: only one of each kind of object that external access changes.
-    for one in (objects, render("external: {type: NodePort}")):
+    for one in (objects, render(OPEN + "external: {type: NodePort}")):
         changed = [("Service", "ottla-1-external"), ("StatefulSet", "ottla")]
         check_schemas({key: one[key] for key in changed})
     for node, pool in {1: "pool-1", 2: "reserved", 3: "pool-3"}.items():

@@ -20,12 +20,12 @@ from system.harness.process import run
 from system.harness.tools import conda
 
 from .engine import DEPLOY, Failed
-from .manifests import ARGO_CD, CHART, SECURE, check_schemas, documents, helm, template
+from .manifests import ARGO_CD, CHART, OPEN, SECURE, check_schemas, documents, helm, template
 from .prometheus import installed
 
 pytestmark = pytest.mark.deploy
 
-PLAIN = DEPLOY / "kubernetes/base/ottla.yaml"
+PLAIN = DEPLOY / "kubernetes/open/ottla.yaml"
 HEADER = (
     "# Rendered from deploy/helm/ottla by `chaos-tests/system/run -k plain_manifests --write`.\n"
 )
@@ -87,7 +87,7 @@ def test_chart():
         raise Failed(f"the chart is for {chart['appVersion']}, which the workspace is not")
 
 
-def plain(values=None):
+def plain(values):
     """The chart's objects with their options in a ConfigMap, as overlays expect, and its data."""
     objects, options = documents(template(values).stdout), {}
     pod = objects["StatefulSet", "ottla"]["spec"]["template"]
@@ -102,10 +102,9 @@ def plain(values=None):
 
 
 def test_plain_manifests(pytestconfig):
-    objects, options = plain()
-    hook = [
-        it for key, it in documents(template(flags=ARGO_CD).stdout).items() if key not in objects
-    ]
+    objects, options = plain(OPEN)
+    synced = documents(template(OPEN, flags=ARGO_CD).stdout)
+    hook = [it for key, it in synced.items() if key not in objects]
     dump = functools.partial(
         yaml.safe_dump_all, sort_keys=False, default_flow_style=None, width=200
     )
@@ -119,22 +118,22 @@ def test_plain_manifests(pytestconfig):
             file.write_text(HEADER + text)
         assert file.read_text() == HEADER + text, "run with --write"
     built = {}
-    for overlay in ("base", "found", "argocd"):
+    for overlay in ("open", "open-found", "argocd"):
         folder = DEPLOY / "kubernetes" / overlay
         built[overlay] = documents(run(conda("kubectl"), "kustomize", folder).stdout)
         check_schemas(built[overlay])
         strays = [name for name, one in built[overlay].items() if namespace(one) != "ottla"]
         if strays:
             raise Failed(f"outside of the namespace: {strays}")
-    different = [name for name in built["base"] if built["base"][name] != built["found"][name]]
+    different = [name for name in built["open"] if built["open"][name] != built["open-found"][name]]
     if different != [("ConfigMap", "ottla-startup")]:
         raise Failed(f"a cluster is founded by a ConfigMap alone, not by {different}")
     join = [
         built[overlay]["ConfigMap", "ottla-startup"]["data"]["OTTLA_FORMAT_JOIN"]
-        for overlay in ("base", "found")
+        for overlay in ("open", "open-found")
     ]
     if join != ["true", "false"]:
-        raise Failed(f"blank disks: base and found say {join}")
+        raise Failed(f"blank disks: open and open-found say {join}")
 
 
 def test_secure():

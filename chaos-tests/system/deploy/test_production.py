@@ -21,11 +21,18 @@ from .sandbox import Sandbox
 
 pytestmark = pytest.mark.deploy
 
-# The commands under each heading.
-STEPS = {
-    section.partition("\n")[0]: "".join(re.findall(r"```sh\n(.*?)```", section, re.DOTALL))
-    for section in (ROOT / "docs/operate/production.md").read_text().split("\n## ")
-}
+
+def steps(page):
+    """The commands under each heading."""
+    sections = (ROOT / f"docs/operate/{page}.md").read_text().split("\n## ")
+    return {
+        section.partition("\n")[0]: "".join(re.findall(r"```sh\n(.*?)```", section, re.DOTALL))
+        for section in sections
+    }
+
+
+SETUP = steps("production")
+STEPS = steps("security") | steps("backups") | SETUP
 
 KCAT = "kcat -F shop.properties"
 
@@ -59,9 +66,9 @@ class Site:
 
     def repeat(self, *steps, node=None):
         """Runs steps in a new session, for all nodes or for one."""
-        variables = re.findall(r"^\w+=.*\n", STEPS["Prepare"], re.MULTILINE)
+        variables = re.findall(r"^\w+=.*\n", STEPS["Install"], re.MULTILINE)
         script = "".join(variables + [STEPS[step] for step in steps])
-        self.run(script.replace("in 1 2 3;", f"in {node};") if node else script)
+        self.run(script.replace('in "${nodes[@]}";', f"in {node.name};") if node else script)
 
     def produce(self, tag):
         for partition in range(6):
@@ -96,8 +103,10 @@ def site(tmp_path_factory):
         sandbox.create_networks()
         site = Site(sandbox, Path(built.stdout.splitlines()[-1]))
         try:
-            setup = "".join(script for step, script in STEPS.items() if step != "Restore")
-            output = site.run(setup, timeout=600)
+            site.run("".join(SETUP.values()), timeout=600)
+            site.run("apt-get install -y --no-install-recommends kcat")
+            output = site.run(STEPS["Add an application"] + "systemctl start ottla-backup")
+            output += site.run(STEPS["Scheduled backups"])
             # From the application, and from the restored topic.
             assert output.splitlines().count("hello") == 2, output
             site.wait_healthy()
@@ -131,11 +140,11 @@ def test_clients_need_tls_a_login_and_an_acl(site):
     for node in site.nodes:
         anonymous = f"HOME=/tmp ottla topic create x --bootstrap {node.name}:7401 --timeout 3s"
         assert "TLS" in site.error(anonymous)
-        assert "ACCESS_DENIED" in site.error(f"{anonymous} --tls-ca certs/ca.pem")
+        assert "ACCESS_DENIED" in site.error(f"{anonymous} --tls-ca production/certs/ca.pem")
         assert "401" in site.error(
-            f"curl -f --cacert certs/ca.pem https://{node.name}:7501/metrics"
+            f"curl -f --cacert production/certs/ca.pem https://{node.name}:7501/metrics"
         )
-        site.run(f"curl -f --cacert certs/ca.pem https://{node.name}:7501/console/")
+        site.run(f"curl -f --cacert production/certs/ca.pem https://{node.name}:7501/console/")
         site.error(f"curl -f http://{node.name}:7501/livez")
 
 
@@ -146,9 +155,19 @@ def test_certificates_are_renewed_without_a_restart(site):
 
     old = served()
     site.repeat("Issue certificates")
-    new = [site.run(f"openssl x509 < certs/node-{id}.pem") for id in (1, 2, 3)]
+    new = [site.run(f"openssl x509 < production/nodes/{it.name}/certs/node.pem") for it in site.nodes]
     assert not set(old) & set(new)
     wait_until("the new certificates", served, new, interval=1)
+
+
+def test_an_upgrade_fails_while_an_open_node_still_runs(site):
+    node = site.nodes[2]
+    pid = node.run("systemctl show -P MainPID ottla").stdout
+    node.run("sed -i.secured /^access_control/d /etc/ottla/ottla.toml")
+    done = node.run("dpkg -i --force-confold ottla.deb", check=False)
+    assert done.returncode and "allow_unauthenticated = true" in done.stderr
+    node.run("mv /etc/ottla/ottla.toml{.secured,}; dpkg --configure ottla")
+    assert node.run("systemctl show -P MainPID ottla").stdout == pid
 
 
 def test_the_timer_catches_up_on_a_missed_backup(site):
@@ -165,7 +184,7 @@ def test_only_a_successful_backup_deletes_old_ones(site):
         "cd /var/backups/ottla; for day in {1..9}; do cp -aL latest 2000010${day}T000000.000Z; done; cd -"
     )
     before = site.backups()
-    site.run("echo wrong > /etc/ottla/backup.password")
+    site.run("cp /etc/ottla/backup.password .; echo wrong > /etc/ottla/backup.password")
     site.error("systemctl start ottla-backup")
     assert site.backups() == before
     site.run("cp backup.password /etc/ottla/; systemctl start ottla-backup")
@@ -195,7 +214,7 @@ def test_a_lost_machine_raises_an_alert_and_is_replaced(site):
 
     lost.reinstall()
     site.prepare(lost)
-    site.repeat("Install", "Issue certificates", node=1)
+    site.repeat("Install", "Issue certificates", node=lost)
     site.run("ottla cluster replace-disk 1")
     lost.run("runuser -u ottla -- ottla node format --config /etc/ottla/ottla.toml --join")
     lost.run("systemctl enable --now ottla")
@@ -214,11 +233,11 @@ def test_a_backup_restores_the_cluster_on_empty_machines(site):
     for node in site.nodes:
         node.reinstall()
         site.prepare(node)
-    site.repeat("Install", "Issue certificates", "Start", "Restore")
+    site.repeat("Install", "Issue certificates", "Start", "Restore a lost cluster")
 
     assert site.run("ottla acl list") == acls
     site.check_records()
     assert sorted(site.run(consume).split()) == site.records[-6:]
-    # Prometheus and the backup log in with their restored passwords.
+    # The backup logs in with its restored password.
     site.wait_healthy()
     site.run("systemctl start ottla-backup")

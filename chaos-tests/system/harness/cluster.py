@@ -25,7 +25,8 @@ class Node:
         # A command that runs the node elsewhere, such as `nsenter`.
         self.prefix: list[str] = []
         self.process: Process | None = None
-        self.env: dict[str, str] = {}
+        # Only the test's own namespaces can reach other addresses. Older releases ignore the variable.
+        self.env = {} if host.startswith("127.") else {"OTTLA_ALLOW_UNAUTHENTICATED": "true"}
         # Names are TOML keys, so `listeners.NAME.OPTION` works. None omits an option.
         self.options: dict[str, object] = {
             "node_id": node_id,

@@ -15,16 +15,23 @@ def sync(site: Installation, *flags: str, chart: str | Path = CHART) -> str:
     command = ["helm", "template", "-n=ottla", "ottla", chart, "-f=ottla.yaml", *ARGO_CD, *flags]
     objects = documents(site.run(*command).stdout)
     post_sync = objects.pop(("ConfigMap", "ottla-founded"), None)
-    hooks = [name for kind, name in objects if kind == "Pod"]
-    for name in hooks:
-        site.kubectl("delete", "pod", name, "--ignore-not-found")
-    ordered = sorted(objects, key=lambda key: {"Pod": 1, "StatefulSet": 2}.get(key[0], 0))
-    site.kubectl("apply", "-f=-", input=yaml.safe_dump_all(objects[key] for key in ordered))
-    failures = "".join(wait_for_hook(site, name) for name in hooks)
+    pre_sync = {key: objects.pop(key) for key in list(objects) if key[1] == "ottla-secrets"}
+    failures = apply(site, pre_sync) or apply(site, objects)
     if post_sync and not failures:
         site.kubectl("rollout", "status", "statefulset/ottla", "--timeout=5m")
         site.kubectl("apply", "-f=-", input=yaml.safe_dump(post_sync))
     return failures
+
+
+def apply(site: Installation, objects: dict[tuple[str, str], object]) -> str:
+    """Runs one phase of a sync."""
+    hooks = [name for kind, name in objects if kind == "Pod"]
+    for name in hooks:
+        site.kubectl("delete", "pod", name, "--ignore-not-found")
+    ordered = sorted(objects, key=lambda key: {"Pod": 1, "StatefulSet": 2}.get(key[0], 0))
+    if ordered:
+        site.kubectl("apply", "-f=-", input=yaml.safe_dump_all(objects[key] for key in ordered))
+    return "".join(wait_for_hook(site, name) for name in hooks)
 
 
 def wait_for_hook(site: Installation, name: str) -> str:

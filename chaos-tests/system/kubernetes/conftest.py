@@ -41,7 +41,7 @@ def site(request, pytestconfig, tmp_path):
         machine.add_volumes()
         site = Installation(tmp_path, machine.kubeconfig, machine.prefix, f"{REPOSITORY}:{VERSION}")
     # Fails if it exists, so that only the test's own namespace is ever deleted.
-    site.kubectl("create", "--save-config", "-f", "deploy/kubernetes/base/namespace.yaml")
+    site.kubectl("create", "--save-config", "-f", "deploy/kubernetes/open/namespace.yaml")
     (tmp_path / "password").write_text("from a secret\n")
     yield site
     logs = ["logs", "-l=!none", "--all-containers", "--prefix", "--ignore-errors", "--tail=300"]

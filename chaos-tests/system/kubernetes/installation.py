@@ -17,6 +17,7 @@ from system.harness.wait import wait_until
 from .machine import search_path
 
 CHART = "deploy/helm/ottla"
+SERVICE = "ottla.ottla.svc.cluster.local"
 
 # Seconds: longer than Helm waits.
 COMMAND_TIMEOUT = 400

@@ -18,9 +18,9 @@ PASSWORD = "of an ordinary user"
 OUTAGE = 20
 
 
-def client_pod(image: str, is_secured: bool) -> object:
+def client_pod(image: str, certificates: str) -> object:
     env = {"OTTLA_BOOTSTRAP": "ottla.ottla.svc.cluster.local:7401"}
-    if is_secured:
+    if certificates:
         env |= {"OTTLA_TLS_CA": "/certs/ca.crt", "OTTLA_USER": "shop", "OTTLA_PASSWORD": PASSWORD}
     container = {
         "name": "client",
@@ -30,9 +30,10 @@ def client_pod(image: str, is_secured: bool) -> object:
         "volumeMounts": [{"name": "certs", "mountPath": "/certs"}],
         "securityContext": {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}},
     }
+    secret = {"secretName": certificates or "absent", "optional": True}
     spec = {
         "containers": [container],
-        "volumes": [{"name": "certs", "secret": {"secretName": "ottla-certs", "optional": True}}],
+        "volumes": [{"name": "certs", "secret": secret}],
         "securityContext": {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}},
         "restartPolicy": "Never",
         "automountServiceAccountToken": False,
@@ -79,15 +80,14 @@ class Load:
 
 
 @contextmanager
-def under_load(
-    site: Installation, is_secured: bool = False, has_outage: bool = False
-) -> Iterator[Load]:
+def under_load(site: Installation, has_outage: bool = False) -> Iterator[Load]:
     """Fails if a record is rejected, lost, duplicated, reordered or unexpectedly held up."""
     site.ottla("topic", "create", TOPIC, "--partitions=6", "--replication-factor=3")
-    if is_secured:
+    secret = "-o=jsonpath={.spec.volumes[?(@.name=='certificates')].secret.secretName}"
+    if certificates := site.kubectl("get", "pod/ottla-2", secret):
         site.ottla("user", "create", "shop", "--new-password-file=-", input=PASSWORD)
         site.ottla("acl", "add", "shop", "read,write", "--topic", TOPIC)
-    site.kubectl("create", "-f-", input=json.dumps(client_pod(site.image, is_secured)))
+    site.kubectl("create", "-f-", input=json.dumps(client_pod(site.image, certificates)))
     site.kubectl("wait", "pod/client", "--for=condition=Ready", "--timeout=3m")
     with ExitStack() as stack:
         load = Load(site, stack)

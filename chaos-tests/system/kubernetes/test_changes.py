@@ -1,16 +1,19 @@
 """Upgrades and rollbacks that must be rejected, and those that must remain possible."""
 
+import dataclasses
 import re
 import signal
 from pathlib import Path
 
 import pytest
 
+from system.deploy.clients import Client, check_rejected, check_round_trip, create_topic
 from system.harness.process import run
-from system.harness.tools import BUILD_TIMEOUT, ROOT
+from system.harness.tools import BUILD_TIMEOUT, ROOT, binary, released
 from system.harness.wait import wait_until
 
-from .argo_cd import wait_for_hook
+from .argo_cd import sync, wait_for_hook
+from .installation import SERVICE
 from .load import TOPIC, under_load
 from .machine import VERSION
 
@@ -24,7 +27,7 @@ INVALID = {
     "clusterId=other": "clusterId must stay",
     "voters=5,replicas=5": "voters must stay 3",
     "storage.size=200Gi": "enlarge-the-volumes",
-    "security.certificates=": "by way of `allow`",
+    "security.certificates=,security.enabled=false": "by way of `allow`",
     "image.tag=missing,hooks.timeoutSeconds=5": "ottla-check",
     "options.max_connections=lots": "`lots` is not",
 }
@@ -50,11 +53,11 @@ def kill(site, machine, node):
 
 
 def test_unsafe_changes_of_a_secured_cluster(site):
-    site.follow("Security and monitoring")
+    site.follow("Your own certificates")
     site.assert_rejected("`lots` is not", "install", "--set=options.max_connections=lots")
     site.helm("uninstall")
     site.follow("Install")
-    with under_load(site, is_secured=True) as load:
+    with under_load(site) as load:
         for values, reason in INVALID.items():
             site.assert_rejected(reason, "upgrade", f"--set={values}")
         site.assert_rejected("`lots` is not", "rollback", site.revision())
@@ -126,21 +129,46 @@ def test_only_drained_nodes_are_removed(site):
     site.assert_rejected("data-ottla-5 may have replicas", "install")
 
 
-def test_tls_is_turned_on_in_steps(site):
+def test_the_default_is_secured(site, machine):
     site.follow("Install")
     site.follow("Security and monitoring")
+    ca = site.folder / "ca.pem"
+    admin = Client(binary(), machine.host, f"{SERVICE}:7401", f"{SERVICE}:9092")
+    admin.ca, admin.login = ca, ("admin", (site.folder / "admin.password").read_text())
+    create_topic(admin, 3)
+    check_round_trip(admin, 3, "inside")
+    check_rejected(dataclasses.replace(admin, login=None))
+
+    secrets = ["get", "secrets", "ottla-ca", "ottla-tls", "ottla-admin", "-o=jsonpath={..data}"]
+    before = site.kubectl(*secrets)
+    site.helm("uninstall")
+    wait_until("the end of the pods", site.pod_ids, [], interval=1)
+    site.helm("install", "--wait")
+    assert site.kubectl(*secrets) == before
+    check_round_trip(admin, 3, "again")
+
+
+@pytest.mark.timeout(BUILD_TIMEOUT)
+def test_an_open_0_5_is_upgraded_and_secured_in_steps(site, machine):
+    old = released("8c945b70")
+    machine.import_ottla("0.5.0", old)
+    chart, image = old.parent / "tree/deploy/helm/ottla", f"--set=image.tag={VERSION}"
+    values = ["-f=ottla.yaml", "--set=image.tag=0.5.0,foundCluster=true"]
+    site.run("helm", "install", "-n=ottla", "ottla", chart, *values, "--wait")
+    site.wait_healthy()
     with under_load(site):
-        site.assert_rejected("by way of `allow`", "upgrade", "-f=ottla.yaml")
-        site.helm(
-            "upgrade",
-            "-f=ottla.yaml",
-            "--set=security.tls=allow,security.accessControl=off",
-            "--wait",
-        )
+        pods = site.pod_ids()
+        site.assert_rejected("security.enabled=false", "upgrade", image)
+        assert "security.enabled=false" in sync(site) and site.pod_ids() == pods
+        site.helm("upgrade", image, "--set=security.enabled=false", "--wait")
+        site.wait_healthy()
+        site.follow("Secure an open cluster")
     site.kubectl("delete", "pod/client")
     site.ottla("topic", "delete", TOPIC)
-    with under_load(site, is_secured=True):
-        site.helm("upgrade", "--set=security.tls=require,security.accessControl=observe", "--wait")
+    with under_load(site):
+        site.follow("Secure an open cluster", 1)
+        site.wait_healthy()
+        site.follow("Secure an open cluster", 2)
     site.wait_healthy()
     site.helm("test")
 
@@ -151,7 +179,7 @@ def test_an_installation_of_0_3_upgrades_in_place(site, machine):
         run(ROOT / "chaos-tests/release-before", "ebea149", timeout=BUILD_TIMEOUT).stdout.strip()
     )
     machine.import_ottla("0.3.0", old)
-    site.follow("Security and monitoring")
+    site.follow("Your own certificates")
     site.add_values(clusterId="shop", options={"hot_tail_bytes": 33554432})
     site.add_values(external={"type": "NodePort", "host": "127.0.0.1"})
     install = ["helm", "upgrade", "--install", "-n=ottla", "ottla", "-f=ottla.yaml", "--wait"]
@@ -163,7 +191,7 @@ def test_an_installation_of_0_3_upgrades_in_place(site, machine):
         )
     site.wait_healthy()
     image = f"--set=image.tag={VERSION}"
-    with under_load(site, is_secured=True):
+    with under_load(site):
         site.assert_rejected("clusterId must stay", "upgrade", image, "--set=clusterId=ottla")
         site.helm("upgrade", image, "--set=updateStrategy=OnDelete")
         # An old pod still finds its ConfigMaps.
@@ -181,12 +209,13 @@ def test_an_installation_of_0_3_upgrades_in_place(site, machine):
 
 
 def test_plain_manifests(site, machine):
-    base = site.folder / "deploy/kubernetes/base"
+    base = site.folder / "deploy/kubernetes/open"
     kustomization, manifest = base / "kustomization.yaml", base / "ottla.yaml"
     name = f"newName: {site.image.rpartition(':')[0]}, newTag"
     kustomization.write_text(kustomization.read_text().replace("newTag", name))
     # The anti-affinity ignores a machine without its label.
     manifest.write_text(manifest.read_text().replace("kubernetes.io/hostname", "absent"))
+    site.follow("Your own certificates")
     site.follow("Without Helm")
     site.kubectl("apply", "-k", base.with_name("argocd"))
     assert not wait_for_hook(site, "ottla-keep-claims")
@@ -194,10 +223,10 @@ def test_plain_manifests(site, machine):
         assert "is safe" in site.follow("Without Helm", 1)
         options = (base / "ottla.env").read_text()
         (base / "ottla.env").write_text(options + "OTTLA_MAX_CONNECTIONS=lots\n")
-        site.kubectl("apply", "-k", base)
+        site.kubectl("apply", "-k", base.with_name("secure"))
         wait_until_stuck(site)
         kill(site, machine, 1)
         load.wait_for_progress()
         (base / "ottla.env").write_text(options)
-        site.kubectl("apply", "-k", base)
+        site.kubectl("apply", "-k", base.with_name("secure"))
         site.wait_healthy()

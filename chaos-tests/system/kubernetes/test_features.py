@@ -20,12 +20,10 @@ from system.harness.process import Process
 from system.harness.tools import binary, conda
 from system.harness.wait import wait_until
 
-from .installation import CHART, blocks
+from .installation import CHART, SERVICE, blocks
 from .load import under_load
 
 pytestmark = pytest.mark.kubernetes
-
-SERVICE = "ottla.ottla.svc.cluster.local"
 
 
 def install_secured(site, machine):
@@ -73,7 +71,7 @@ def check_pod_monitor(site):
 def test_load_balancers_with_their_own_certificates(site, machine):
     hosts = [f"198.51.100.{node}" for node in (1, 2, 3)]
     for block in 0, 1:
-        site.follow("Security and monitoring", block)
+        site.follow("Your own certificates", block)
     site.run(
         "ottla", "certs", "node", "all", "--create-ca", "--dir=public", "--host", ",".join(hosts)
     )
@@ -107,7 +105,7 @@ def test_load_balancers_with_their_own_certificates(site, machine):
 
 
 def test_node_ports_without_tls(site, machine):
-    site.follow("Security and monitoring")
+    site.follow("Your own certificates")
     login = ["--from-literal=username=scraper", "--from-literal=password=for scraping"]
     site.kubectl("create", "secret", "generic", "scraper", *login)
     site.add_values(
@@ -160,6 +158,7 @@ def test_a_bucket_and_extended_pods(site, machine, stack, monkeypatch):
     site.add_values(
         **values,
         rest=True,
+        security={"enabled": False},
         serviceAccount={"create": True},
         extraEnv=[{"name": "OTTLA_NUM_PARTITIONS", "value": "7"}],
         extraVolumes=[{"name": "registry", "secret": {"secretName": "registry"}}],

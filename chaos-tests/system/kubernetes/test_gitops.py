@@ -40,7 +40,6 @@ def chart_0_4(machine: Machine) -> Path:
 
 
 def declare_shop(site: Installation) -> None:
-    site.follow("Security and monitoring")
     site.kubectl("create", "secret", "generic", "shop", "--from-literal=password=of the shop")
     site.kubectl("create", "configmap", "team", "--from-literal=team.toml=[topics.refunds]")
     files = {"shop.toml": SHOP, "schemas/order.avsc": '"string"'}
@@ -132,7 +131,7 @@ def test_a_release_of_0_4_upgrades_in_place(site: Installation, chart_0_4: Path,
     site.wait_healthy()
     with under_load(site):
         for tag in "0.4.0", VERSION:
-            site.helm("upgrade", f"--set=image.tag={tag}", "--wait")
+            site.helm("upgrade", f"--set=image.tag={tag},security.enabled=false", "--wait")
             site.wait_healthy()
     site.assert_no_cluster_after_losing_volumes()
 
@@ -142,6 +141,7 @@ def test_a_sync_protects_existing_claims(site: Installation, chart_0_4: Path) ->
     assert not sync(site, "--set=image.tag=0.4.0,foundCluster=true", chart=chart_0_4)
     site.wait_healthy()
     assert sync_options(site, "pvc") == [None] * 3
+    site.add_values(security={"enabled": False})
     assert not sync(site)
     site.wait_healthy()
     assert sync_options(site, "statefulsets,pvc") == ["Prune=false,Delete=false"] * 4

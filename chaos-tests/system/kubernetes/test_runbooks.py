@@ -38,11 +38,11 @@ def test_journal_volumes_are_added_and_outlast_a_data_volume(site):
 
 
 def test_one_volume_recovers_a_secured_cluster(site, machine):
-    site.follow("Security and monitoring")
+    site.follow("Your own certificates")
     # Their hook must not wait for the lost quorum.
     site.add_values(apply={"files": {"shop.toml": "[users.shop]\nabsent = true"}})
     site.follow("Install")
-    with under_load(site, is_secured=True, has_outage=True):
+    with under_load(site, has_outage=True):
         site.wait_healthy()
         # Otherwise one pod may return and format its volume while the other still makes a quorum.
         for node in (2, 3):

@@ -9,6 +9,7 @@ mod disk;
 mod drain;
 mod features;
 mod info;
+mod init;
 mod integrity;
 mod loss;
 mod members;
@@ -38,6 +39,7 @@ const HEALTH_PATIENCE: Duration = Duration::from_secs(5);
 /// Inspect the cluster, and manage its membership and configuration.
 #[derive(Subcommand)]
 pub(crate) enum Command {
+    Init(init::Init),
     Info(Info),
     Health(Health),
     Check(check::Check),
@@ -104,6 +106,7 @@ pub(crate) struct NewId {
 
 pub(crate) async fn run(command: Command) -> anyhow::Result<ExitCode> {
     match command {
+        Command::Init(args) => init::run(&args)?,
         Command::Info(args) => info::run(&args.connection).await?,
         Command::Health(args) if args.watch => return watch(&args).await,
         Command::Health(args) => {

@@ -1,7 +1,8 @@
 //! The options that make a development cluster reachable beyond loopback.
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use ottla_cli::failure::diagnose;
+use ottla_cli::flags::host;
 use ottla_cli::local::{Exposure, PortMap};
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -63,16 +64,4 @@ async fn wait_for_map(path: &Path) -> anyhow::Result<PortMap> {
 
 fn ip(text: &str) -> anyhow::Result<IpAddr> {
     text.parse().context("expected an IP address without a port, such as 0.0.0.0")
-}
-
-fn host(text: &str) -> anyhow::Result<String> {
-    if let Ok(ip) = text.trim_matches(['[', ']']).parse::<IpAddr>() {
-        ensure!(!ip.is_unspecified(), "clients cannot connect to a wildcard address");
-        return Ok(ip.to_string());
-    }
-    ensure!(
-        !text.is_empty() && text.chars().all(|c| c.is_ascii_alphanumeric() || ".-_".contains(c)),
-        "expected a host without a scheme or port; --port-map sets the ports"
-    );
-    Ok(text.to_owned())
 }

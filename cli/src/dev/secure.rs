@@ -11,8 +11,7 @@ use ottla_client::{ClientOptions, Credentials, HostPort, UserChange};
 use ottla_profiles::ProfileFile;
 use serde_json::json;
 use std::fs;
-use std::io::{ErrorKind, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 /// The first user.
@@ -36,7 +35,8 @@ pub(super) fn reach(layout: &Layout) -> Credentials {
 pub(super) fn make_certificates(layout: &Layout, plan: &Plan) -> anyhow::Result<()> {
     let [ca, ..] = layout.certificates();
     let dir = ca.parent().context("certificates are in a directory")?;
-    certs::of_local_cluster(dir, plan.exposure.as_ref().map(|it| &*it.host))
+    certs::create_authority(dir)?;
+    certs::write_node(dir, plan.exposure.as_ref().map(|it| &*it.host), dir)
 }
 
 /// Creates the administrator unless its password was written down before, and says how commands
@@ -51,8 +51,7 @@ pub(super) async fn introduce(
         Ok(text) => text.trim_end().to_owned(),
         Err(error) if error.kind() == ErrorKind::NotFound => {
             let password = crate::user::random_password();
-            write_secret(&password_file, &password)
-                .with_context(|| format!("writing {}", password_file.display()))?;
+            certs::replace_file(&password_file, &format!("{password}\n"), 0o600)?;
             password
         }
         Err(error) => return Err(error).context(password_file.display().to_string()),
@@ -93,11 +92,4 @@ fn save_profile(layout: &Layout, bootstrap: &str, password: &Path) -> anyhow::Re
     file.set_default(PROFILE)?;
     file.save()?;
     Ok(path)
-}
-
-fn write_secret(path: &Path, secret: &str) -> std::io::Result<()> {
-    let mut file = fs::OpenOptions::new();
-    let mut file = file.write(true).create_new(true).mode(0o600).open(path)?;
-    writeln!(file, "{secret}")?;
-    file.sync_all()
 }

@@ -232,6 +232,8 @@ impl Layout {
             remote_storage_url: String,
             auto_create_topics: bool,
             dev: bool,
+            #[serde(skip_serializing_if = "std::ops::Not::not")]
+            allow_unauthenticated: bool,
             shutdown_timeout_ms: u64,
             #[serde(flatten)]
             security: BTreeMap<&'static str, String>,
@@ -261,6 +263,7 @@ impl Layout {
             remote_storage_url: format!("file://{}", self.dir.join("bucket").display()),
             auto_create_topics: true,
             dev: true,
+            allow_unauthenticated: plan.exposure.is_some() && !plan.secure,
             shutdown_timeout_ms: SHUTDOWN_TIMEOUT_MS,
             security: if plan.secure { security.into() } else { BTreeMap::new() },
             console_hosts: Vec::new(),

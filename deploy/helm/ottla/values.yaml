@@ -108,12 +108,12 @@ external:
   # One map per Service, starting with node 1; for example, to set static IP addresses.
   perPodAnnotations: []
 
-  # A Secret with `tls.crt` and `tls.key`. Default: security.certificates. Either way, the
-  # certificate must be valid for the advertised hosts.
+  # A Secret with `tls.crt` and `tls.key`, valid for the advertised hosts. Default: the nodes'
+  # certificate. A generated one covers `host` and `hosts`.
   certificates: ""
   # "off", allow or require. Default: require with `certificates` above, otherwise security.tls.
   tls: ""
-  # A Secret whose `ca.crt` signs client certificates. Default: the CA of security.certificates.
+  # A Secret whose `ca.crt` signs client certificates. Default: the nodes' CA.
   clientCA: ""
   # Whether clients present a certificate: none, requested or required. Default: the option
   # tls_client_auth, or else requested with `clientCA`.
@@ -123,14 +123,17 @@ external:
   authentication: []
 
 security:
-  # Enables TLS and access control: a Secret with `ca.crt`, `tls.crt` and `tls.key`, as cert-manager writes
-  # it. docs/operate/kubernetes.md#security-and-monitoring lists the names that the certificate must cover.
-  # With "", anyone who can reach the ports has full access.
+  # TLS and access control. With false, anyone who can reach the ports has full access.
+  enabled: true
+  # Your own Secret with `ca.crt`, `tls.crt` and `tls.key`, as cert-manager writes it. Default: generated.
+  # docs/operate/kubernetes.md#security-and-monitoring lists the names that the certificate must cover.
   certificates: ""
-  # To secure a running cluster, go through `tls: allow` and then `accessControl: observe` (docs/operate/security.md).
+  # For the steps of docs/operate/kubernetes.md#secure-an-open-cluster. Unless accessControl is "on", anyone who
+  # can reach the ports has full access.
   tls: require
   accessControl: "on"
-  # The superuser of a new cluster, and a Secret with its password under the key `password`.
+  # The superuser of a new cluster, and your own Secret with its password under the key `password`.
+  # Default: generated, if the certificates are.
   superuser: admin
   passwordSecret: ""
 
@@ -203,14 +206,14 @@ monitoring:
   scrapeInterval: 15s
   # Added to the PodMonitor, the rules and the dashboard, to match label selectors.
   labels: {}
-  # With access control, the PodMonitor logs in over HTTPS with one of these Secrets:
+  # With access control, the PodMonitor logs in over HTTPS, with a generated certificate or one of these Secrets:
   # `tls.crt` and `tls.key`, as from `ottla certs client prometheus`,
   clientCertificate: ""
   # or `username` and `password`, of a user that you create with `ottla user create`.
   basicAuth: ""
   # The user in that Secret. It is added to the option metrics_users, so it needs no ACL.
   user: prometheus
-  # To verify the nodes: a Secret with `ca.crt` (default: security.certificates), and a name in
+  # To verify the nodes: a Secret with `ca.crt` (default: the nodes'), and a name in
   # their certificate (default: that of the bootstrap Service).
   serverCA: ""
   serverName: ""

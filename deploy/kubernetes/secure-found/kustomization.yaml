@@ -1,4 +1,4 @@
-# As ../found, for a cluster with TLS and access control. Apply ../secure afterwards.
+# As ../open-found, for a cluster with TLS and access control. Apply ../secure afterwards.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [../secure]

@@ -1,16 +1,17 @@
-# base with TLS and access control. The Secrets `ottla-certs` (ca.crt, tls.crt, tls.key) and
+# ../open with TLS and access control. The Secrets `ottla-certs` (ca.crt, tls.crt, tls.key) and
 # `ottla-superuser` (password) come first: docs/operate/kubernetes.md.
 #   kubectl apply -k deploy/kubernetes/secure-found     a new cluster, once
 #   kubectl apply -k deploy/kubernetes/secure           when it is healthy, and ever after
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-resources: [../base]
+resources: [../open]
 patches:
   - patch: |
       apiVersion: v1
       kind: ConfigMap
       metadata: {name: ottla, namespace: ottla}
       data:
+        OTTLA_ALLOW_UNAUTHENTICATED: null
         OTTLA_TLS: require
         OTTLA_ACCESS_CONTROL: "on"
         OTTLA_TLS_CA: /etc/ottla/certs/ca.crt

@@ -129,11 +129,13 @@
       {{- fail "external.certificates, clientCA, clientAuth and authentication by certificate need TLS, which is off on the external listener" -}}
     {{- end -}}
   {{- else if and (eq $inherited "off") (not .certificates) -}}
-    {{- fail (printf "external.tls %s needs external.certificates or security.certificates" $tls) -}}
+    {{- fail (printf "external.tls %s needs external.certificates or security.enabled" $tls) -}}
+  {{- else if and $.external.useHostIP (not .certificates) (include "ottla.generatesSecrets" $root) -}}
+    {{- fail "the generated certificate cannot name the addresses of Kubernetes nodes: set external.host, external.hosts or external.certificates" -}}
   {{- end -}}
   {{- $wantsCertificates := or (has .clientAuth (list "requested" "required")) (has "certificate" (.authentication | default list)) -}}
   {{- if and $wantsCertificates (eq $inherited "off") (not .clientCA) -}}
-    {{- fail "client certificates need a CA: set external.clientCA or security.certificates" -}}
+    {{- fail "client certificates need a CA: set external.clientCA or security.enabled" -}}
   {{- end -}}
   {{- if or .tls .certificates -}}
     {{- $_ := set $options "tls" $tls -}}
@@ -155,7 +157,7 @@
   {{- end -}}
   {{- with .authentication -}}
     {{- if eq (include "ottla.accessControl" $root) "off" -}}
-      {{- fail "external.authentication needs access control: set security.certificates, and security.accessControl to \"on\"" -}}
+      {{- fail "external.authentication needs access control: set security.enabled, and security.accessControl to \"on\"" -}}
     {{- end -}}
     {{- if and (has "oauth" .) (not $nodeOptions.oauth_jwks) -}}
       {{- fail "external.authentication oauth needs options.oauth_jwks" -}}

@@ -63,13 +63,48 @@ values file as floats, which would print as 1.34217728e+08. */ -}}
 {{- end -}}
 {{- end -}}
 
+{{- /* Whether a hook generates the Secrets. */ -}}
+{{- define "ottla.generatesSecrets" -}}
+{{- if and (dig "enabled" true .Values.security) (not .Values.security.certificates) }}true{{ end -}}
+{{- end -}}
+
+{{- /* The name of the Secret with the nodes' certificate, if there is one. */ -}}
+{{- define "ottla.certificates" -}}
+{{- if include "ottla.generatesSecrets" . -}}
+  {{- include "ottla.name" . }}-tls
+{{- else if dig "enabled" true .Values.security -}}
+  {{- .Values.security.certificates -}}
+{{- else if .Values.security.certificates -}}
+  {{- fail "security.enabled=false conflicts with security.certificates" -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "ottla.passwordSecret" -}}
+{{- if include "ottla.generatesSecrets" . -}}
+  {{- .Values.security.passwordSecret | default (print (include "ottla.name" .) "-admin") -}}
+{{- else if .Values.security.certificates -}}
+  {{- .Values.security.passwordSecret -}}
+{{- end -}}
+{{- end -}}
+
+{{- /* The name of the Secret with the PodMonitor's certificate, if there is one. */ -}}
+{{- define "ottla.metricsCertificate" -}}
+{{- with .Values.monitoring -}}
+  {{- if .clientCertificate -}}
+    {{- .clientCertificate -}}
+  {{- else if and .podMonitor (not .basicAuth) (include "ottla.generatesSecrets" $) -}}
+    {{- include "ottla.name" $ }}-metrics
+  {{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{- /* The effective value of the options tls and access_control. */ -}}
 {{- define "ottla.tls" -}}
-{{ get (.Values.options | default dict) "tls" | default (empty .Values.security.certificates | ternary "off" .Values.security.tls) }}
+{{ get (.Values.options | default dict) "tls" | default (empty (include "ottla.certificates" .) | ternary "off" .Values.security.tls) }}
 {{- end -}}
 
 {{- define "ottla.accessControl" -}}
-{{ get (.Values.options | default dict) "access_control" | default (empty .Values.security.certificates | ternary "off" .Values.security.accessControl) }}
+{{ get (.Values.options | default dict) "access_control" | default (empty (include "ottla.certificates" .) | ternary "off" .Values.security.accessControl) }}
 {{- end -}}
 
 {{- define "ottla.isImage04" -}}
@@ -115,9 +150,9 @@ values file as floats, which would print as 1.34217728e+08. */ -}}
   {{- if and .clientCertificate .basicAuth -}}
     {{- fail "set only one of monitoring.clientCertificate and monitoring.basicAuth" -}}
   {{- end -}}
-  {{- if or .clientCertificate .basicAuth -}}
-    {{- if not (or $.Values.security.certificates .serverCA) -}}
-      {{- fail "monitoring.clientCertificate and monitoring.basicAuth need TLS: set security.certificates" -}}
+  {{- if or (include "ottla.metricsCertificate" $) .basicAuth -}}
+    {{- if not (or (include "ottla.certificates" $) .serverCA) -}}
+      {{- fail "monitoring.clientCertificate and monitoring.basicAuth need TLS: set security.enabled" -}}
     {{- end -}}
     {{- $users := append (get $options "metrics_users" | splitList ",") (.user | default "prometheus") -}}
     {{- $_ := set $options "metrics_users" ($users | compact | uniq | join ",") -}}

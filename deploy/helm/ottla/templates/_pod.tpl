@@ -21,12 +21,16 @@ container restarts with that of its own revision. */ -}}
   {{- $_ := set $all "journal_dir" "/var/lib/ottla-journal" -}}
 {{- end -}}
 {{- with .Values.security -}}
-  {{- if .certificates -}}
+  {{- if include "ottla.certificates" $ -}}
     {{- $_ := merge $all (dict "tls" .tls "access_control" .accessControl) -}}
     {{- range $option, $file := dict "tls_ca" "ca.crt" "tls_certificate" "tls.crt" "tls_key" "tls.key" -}}
       {{- $_ := set $all $option (print "/etc/ottla/certs/" $file) -}}
     {{- end -}}
   {{- end -}}
+{{- end -}}
+{{- /* Both are explicit choices of the user. */ -}}
+{{- if or (not (include "ottla.certificates" .)) (ne (include "ottla.accessControl" .) "on") -}}
+  {{- $_ := set $all "allow_unauthenticated" "true" -}}
 {{- end -}}
 {{- mergeOverwrite $all (include "ottla.options" . | fromJson) | toJson -}}
 {{- end -}}
@@ -86,11 +90,15 @@ securityContext:
   {{- mergeOverwrite $context (.Values.securityContext | default dict) | toYaml | nindent 2 }}
 {{- end -}}
 
+{{- define "ottla.image" -}}
+image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+{{- end -}}
+
 {{- /* Ends with the list of mounts, which the caller may extend. */ -}}
 {{- define "ottla.container" -}}
 {{- $env := include "ottla.env" . -}}
-image: {{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}
-imagePullPolicy: {{ .Values.image.pullPolicy }}
+{{ include "ottla.image" . }}
 env:
   {{- $env | nindent 2 }}
   {{- range $extra := .Values.extraEnv }}
@@ -107,7 +115,7 @@ volumeMounts:
   {{- if (.Values.storage.journal).size }}
   - {name: journal, mountPath: /var/lib/ottla-journal}
   {{- end }}
-  {{- if .Values.security.certificates }}
+  {{- if include "ottla.certificates" . }}
   - {name: certificates, mountPath: /etc/ottla/certs, readOnly: true}
   {{- end }}
   {{- if (.Values.bucket).credentialsSecret }}
@@ -125,17 +133,17 @@ volumeMounts:
 {{- end -}}
 
 {{- define "ottla.passwordMount" -}}
-{{- if and .Values.security.certificates .Values.security.passwordSecret -}}
+{{- if include "ottla.passwordSecret" . -}}
 - {name: password, mountPath: /etc/ottla/superuser, readOnly: true}
 {{- end -}}
 {{- end -}}
 
 {{- /* All volumes but the claims. */ -}}
 {{- define "ottla.volumes" -}}
-{{- with .Values.security.certificates }}
+{{- with include "ottla.certificates" . }}
 - name: certificates
   secret: {secretName: {{ quote . }}, defaultMode: 0440}
-{{- with $.Values.security.passwordSecret }}
+{{- with include "ottla.passwordSecret" $ }}
 - name: password
   secret: {secretName: {{ quote . }}, defaultMode: 0440}
 {{- end }}

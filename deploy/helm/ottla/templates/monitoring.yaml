@@ -19,15 +19,16 @@ spec:
     - port: http
       path: /metrics
       interval: {{ .scrapeInterval }}
-      {{- $ca := .serverCA | default $.Values.security.certificates }}
+      {{- $ca := .serverCA | default (include "ottla.certificates" $) }}
+      {{- $certificate := include "ottla.metricsCertificate" $ }}
       {{- $httpTls := get (include "ottla.options" $ | fromJson) "http_tls" }}
-      {{- if and $ca (or .clientCertificate .basicAuth .serverCA .serverName (eq $httpTls "require")) }}
+      {{- if and $ca (or $certificate .basicAuth .serverCA .serverName (eq $httpTls "require")) }}
       scheme: https
       tlsConfig:
         # Prometheus connects to the pod's IP address, which is not in the certificate.
         serverName: {{ .serverName | default (include "ottla.service" $) | quote }}
         ca: {secret: {name: {{ quote $ca }}, key: ca.crt}}
-        {{- with .clientCertificate }}
+        {{- with $certificate }}
         cert: {secret: {name: {{ quote . }}, key: tls.crt}}
         keySecret: {name: {{ quote . }}, key: tls.key}
         {{- end }}

@@ -29,7 +29,7 @@ spec:
   selector:
     {{- include "ottla.selector" . | nindent 4 }}
   ports:
-    - {name: grpc, port: 7401, targetPort: grpc, appProtocol: {{ if .Values.security.certificates }}https{{ else }}kubernetes.io/h2c{{ end }}}
+    - {name: grpc, port: 7401, targetPort: grpc, appProtocol: {{ if include "ottla.certificates" . }}https{{ else }}kubernetes.io/h2c{{ end }}}
     {{- if .Values.kafka }}
     - {name: kafka, port: 9092, targetPort: kafka}
     {{- end }}

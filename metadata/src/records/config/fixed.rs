@@ -37,6 +37,14 @@ pub(super) const FIXED: &[NodeOption] = &[
          which then must not be a wildcard.",
     ),
     fixed(
+        "allow_unauthenticated",
+        NodeValue::Flag,
+        NodeDefault::Flag(false),
+        "Whether other hosts may use this node without authenticating, which gives them full \
+         access. Otherwise a node starts only if each port is bound to loopback, or is protected \
+         by `access_control` or required client certificates.",
+    ),
+    fixed(
         "authentication",
         NodeValue::List,
         NodeDefault::None,

@@ -1,10 +1,13 @@
 //! `ottla certs`: certificates for clusters without an authority of their own.
 
+mod kubernetes;
+
 use anyhow::{Context as _, bail, ensure};
 use clap::Subcommand;
 use ottla_cli::output::Format;
 use ottla_tls::{Authority, Issued};
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{ErrorKind, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -32,6 +35,7 @@ pub(crate) enum Command {
     Ca(Ca),
     Node(Node),
     Client(Client),
+    Kubernetes(kubernetes::Args),
 }
 
 /// Create a CA: the certificate ca.pem, for nodes and clients, and the signing key ca.key.
@@ -109,23 +113,11 @@ struct Shared {
     format: Format,
 }
 
-impl Command {
-    fn shared(&self) -> &Shared {
-        match self {
-            Command::Ca(args) => &args.shared,
-            Command::Node(args) => &args.shared,
-            Command::Client(args) => &args.shared,
-        }
-    }
-}
-
 pub(crate) fn run(command: &Command) -> anyhow::Result<ExitCode> {
-    let dir = &command.shared().dir;
-    let (name, issued) = match command {
+    let (shared, name, issued) = match command {
+        Command::Kubernetes(args) => return kubernetes::run(args),
         Command::Ca(args) => {
-            let made =
-                Authority::create("Ottla CA", holding(args.days)).map_err(anyhow::Error::msg)?;
-            let key = dir.join("ca.key");
+            let key = args.shared.dir.join("ca.key");
             let exists = key.try_exists().with_context(|| format!("reading {}", key.display()))?;
             ensure!(
                 !exists,
@@ -133,50 +125,57 @@ pub(crate) fn run(command: &Command) -> anyhow::Result<ExitCode> {
                  another --dir",
                 key.display()
             );
-            ("ca", made)
+            (&args.shared, "ca", new_authority(args.days)?)
         }
         Command::Node(args) => {
+            let dir = &args.shared.dir;
             if args.create_ca {
                 create_authority(dir)?;
             }
-            let here = HERE.iter().map(|&host| host.to_owned());
-            let mut hosts: Vec<String> = args.host.iter().cloned().chain(here).collect();
-            hosts.sort();
-            hosts.dedup();
-            (&*args.name, issue(dir, (&args.name, NODE), &hosts, args.days)?)
+            let hosts = with_loopback(args.host.iter().map(String::as_str));
+            (&args.shared, &*args.name, issue(dir, (&args.name, NODE), &hosts, args.days)?)
         }
         Command::Client(args) => {
             ensure!(
                 args.name != NODE,
                 "{NODE} is the name that nodes use to authenticate each other"
             );
-            (&*args.name, issue(dir, (&args.name, &args.name), &[], args.days)?)
+            let issued = issue(&args.shared.dir, (&args.name, &args.name), &[], args.days)?;
+            (&args.shared, &*args.name, issued)
         }
     };
-    let (certificate, key) = write(dir, name, &issued)?;
+    let (certificate, key) = write(&shared.dir, name, &issued)?;
     let (certificate, key) = (certificate.display().to_string(), key.display().to_string());
     let text = || format!("created {certificate} and {key}");
-    command.shared().format.print(text, || json!({ "certificate": certificate, "key": key }))?;
+    shared.format.print(text, || json!({ "certificate": certificate, "key": key }))?;
     Ok(ExitCode::SUCCESS)
 }
 
-/// Makes an authority if there is none.
-fn create_authority(dir: &Path) -> anyhow::Result<()> {
+fn new_authority(days: u32) -> anyhow::Result<Issued> {
+    Authority::create("Ottla CA", holding(days)).map_err(anyhow::Error::msg)
+}
+
+/// Creates a CA unless `dir` has one.
+pub(crate) fn create_authority(dir: &Path) -> anyhow::Result<()> {
     let ca = dir.join("ca.key");
     if !ca.try_exists().with_context(|| format!("reading {}", ca.display()))? {
-        let made = Authority::create("Ottla CA", holding(CA_DAYS)).map_err(anyhow::Error::msg)?;
-        write(dir, "ca", &made)?;
+        write(dir, "ca", &new_authority(CA_DAYS)?)?;
     }
     Ok(())
 }
 
-/// Makes the certificate of a local cluster's nodes.
-pub(crate) fn of_local_cluster(dir: &Path, advertised: Option<&str>) -> anyhow::Result<()> {
-    create_authority(dir)?;
-    let other = advertised.filter(|host| !HERE.contains(host));
-    let hosts: Vec<_> = HERE.into_iter().chain(other).map(str::to_owned).collect();
-    write(dir, "node", &issue(dir, ("node", NODE), &hosts, NODE_DAYS)?)?;
-    Ok(())
+/// Writes `node.pem` and `node.key` to `to`, signed by the CA in `ca_dir`.
+pub(crate) fn write_node(ca_dir: &Path, host: Option<&str>, to: &Path) -> anyhow::Result<()> {
+    write(to, "node", &issue(ca_dir, ("node", NODE), &with_loopback(host), NODE_DAYS)?).map(drop)
+}
+
+/// Writes a client's certificate and key to `to`, signed by the CA in `ca_dir`.
+pub(crate) fn write_client(ca_dir: &Path, name: &str, to: &Path) -> anyhow::Result<()> {
+    write(to, name, &issue(ca_dir, (name, name), &[], NODE_DAYS)?).map(drop)
+}
+
+fn with_loopback<'a>(hosts: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+    BTreeSet::from_iter(hosts.into_iter().chain(HERE)).into_iter().map(str::to_owned).collect()
 }
 
 fn holding(days: u32) -> Duration {
@@ -219,17 +218,21 @@ fn write(dir: &Path, name: &str, issued: &Issued) -> anyhow::Result<(PathBuf, Pa
     for (path, text, mode) in
         [(&paths.1, &issued.key, 0o600), (&paths.0, &issued.certificate, 0o644)]
     {
-        let new = path.with_extension(format!("new-{}", std::process::id()));
-        let write = || {
-            let mut file = fs::OpenOptions::new();
-            let mut file = file.write(true).create_new(true).mode(mode).open(&new)?;
-            file.write_all(text.as_bytes())?;
-            file.sync_all()?;
-            fs::rename(&new, path)
-        };
-        write().with_context(|| format!("writing {}", path.display()))?;
+        replace_file(path, text, mode)?;
     }
     Ok(paths)
+}
+
+/// Replaces a file atomically and durably.
+pub(crate) fn replace_file(path: &Path, text: &str, mode: u32) -> anyhow::Result<()> {
+    let new = path.with_extension(format!("new-{}", std::process::id()));
+    let write = || {
+        let mut file = fs::OpenOptions::new().write(true).create_new(true).mode(mode).open(&new)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&new, path)
+    };
+    write().with_context(|| format!("writing {}", path.display()))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
-# Three nodes in the namespace `ottla`. What is to be otherwise goes into an overlay.
-#   kubectl apply -k deploy/kubernetes/found     a new cluster, once
-#   kubectl apply -k deploy/kubernetes/base      when it is healthy, and ever after
+# Three nodes in the namespace `ottla`, to which anyone who reaches them has full access. Prefer ../secure.
+#   kubectl apply -k deploy/kubernetes/open-found     a new cluster, once
+#   kubectl apply -k deploy/kubernetes/open           when it is healthy, and ever after
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: ottla

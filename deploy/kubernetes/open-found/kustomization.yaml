@@ -1,8 +1,8 @@
-# For a new cluster only: blank disks are formatted even if no voter answers. Apply ../base
+# For a new cluster only: blank disks are formatted even if no voter answers. Apply ../open
 # afterwards: otherwise a majority of lost disks would found a second cluster.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-resources: [../base]
+resources: [../open]
 patches:
   - patch: |
       apiVersion: v1
