@@ -377,3 +377,10 @@ groups:
         annotations:
           summary: "a leader cannot serve keys"
           runbook: docs/runbooks.md#ottlakeysunavailable
+      - alert: OttlaErasureOverdue
+        expr: sum(ottla_health_conditions{alert="OttlaErasureOverdue"}) > 0
+        for: 5m
+        labels: {severity: warn}
+        annotations:
+          summary: "deleted data is still on disk after its deadline"
+          runbook: docs/runbooks.md#ottlaerasureoverdue

@@ -627,6 +627,20 @@ tests:
               summary: "a leader cannot serve keys"
               runbook: docs/runbooks.md#ottlakeysunavailable
 
+  - name: overdue erasure warns
+    interval: 1m
+    input_series:
+      - {series: 'ottla_health_conditions{alert="OttlaErasureOverdue"}', values: '1x70'}
+    alert_rule_test:
+      - {eval_time: 4m, alertname: OttlaErasureOverdue, exp_alerts: []}
+      - eval_time: 6m
+        alertname: OttlaErasureOverdue
+        exp_alerts:
+          - exp_labels: {severity: warn}
+            exp_annotations:
+              summary: "deleted data is still on disk after its deadline"
+              runbook: docs/runbooks.md#ottlaerasureoverdue
+
   - name: a cluster without any running node pages
     interval: 1m
     input_series:

@@ -53,6 +53,7 @@ impl InForce {
                 .unwrap_or(config.reassignment_bytes_per_second),
             flush_check: ms(set.log_flush_check_ms, config.log_flush_check_ms),
             retention_check: ms(set.log_retention_check_ms, config.log_retention_check_ms),
+            erasure_interval: Duration::from_millis(config.erasure_interval_ms),
             cleaner_backoff: ms(set.log_cleaner_backoff_ms, config.log_cleaner_backoff_ms),
             cleaner_bytes_per_second: set
                 .log_cleaner_bytes_per_second

@@ -107,6 +107,8 @@ conditions! {
         "wait, or run the same restore command again if it has stopped; deleting the topics cancels it";
     KEYS_UNAVAILABLE: Warning, OttlaKeysUnavailable,
         "wait for the key index; `ottla get` shows its progress";
+    ERASURE_OVERDUE: Warning, OttlaErasureOverdue,
+        "remove the cause that the message names; see docs/operate/erasure.md";
     MIRROR_FAILING: Warning, OttlaMirrorFailing, "run `ottla mirror describe`";
     BUCKET_FAILING: Warning, OttlaUploadsFailing, "run `ottla bucket status`";
     MISCONFIGURED: Warning, OttlaMisconfigured, "correct the certificate or option that the message names";

@@ -124,6 +124,8 @@ pub(crate) struct Context {
     pub(crate) rejoined: Notify,
     pub(crate) integrity: Mutex<Integrity>,
     pub(crate) stalls: Mutex<Stalls>,
+    /// The partitions whose deleted bytes are overdue, each with the cause.
+    pub(crate) overdue_erasures: Mutex<Vec<String>>,
     pub(crate) opening: Opening,
     pub(crate) journals: Journals,
     pub(crate) sessions: Sessions,

@@ -60,6 +60,8 @@ pub struct Limits {
     pub flush_check: Duration,
     /// Interval of retention. Five minutes, as Kafka's `log.retention.check.interval.ms`.
     pub retention_check: Duration,
+    /// How long deleted bytes may stay in a journal or a segment before it is rewritten.
+    pub erasure_interval: Duration,
     /// Interval of the check for logs to compact. 15 seconds, as Kafka's
     /// `log.cleaner.backoff.ms`.
     pub cleaner_backoff: Duration,
@@ -113,6 +115,7 @@ impl Default for Limits {
             reassignment_bytes_per_second: 0,
             flush_check: Duration::from_secs(1),
             retention_check: Duration::from_mins(5),
+            erasure_interval: Duration::from_hours(6),
             cleaner_backoff: Duration::from_secs(15),
             cleaner_bytes_per_second: 64 * 1024 * 1024,
             cleaner_key_map_bytes: DEFAULT_KEY_MAP_BYTES,

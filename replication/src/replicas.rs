@@ -150,6 +150,7 @@ impl Replicas {
             warnings: Default::default(),
             integrity: Default::default(),
             stalls: Default::default(),
+            overdue_erasures: Default::default(),
             stop: CancellationToken::new(),
             tasks: TaskTracker::new(),
         });
@@ -211,6 +212,12 @@ impl Replicas {
     pub fn stalled_partitions(&self) -> Vec<String> {
         let stalled = self.context.stalls.lock().uncommitted.clone();
         stalled.into_iter().map(|id| self.context.name(id)).collect()
+    }
+
+    /// The partitions that keep deleted data beyond its deadline, each with the cause.
+    #[must_use]
+    pub fn overdue_erasures(&self) -> Vec<String> {
+        self.context.overdue_erasures.lock().clone()
     }
 
     /// The gRPC service that followers connect to; the node mounts it.

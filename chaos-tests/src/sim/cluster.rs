@@ -234,6 +234,8 @@ fn config(
         ("journal_bytes", "65536".to_owned()),
         // Often enough to meet every wrong clock.
         ("log_retention_check_ms", "300".to_owned()),
+        // Short, so that erasure meets the faults.
+        ("erasure_interval_ms", "3000".to_owned()),
         ("group_session_timeout_ms", timeouts.group_session_ms.to_string()),
     ];
     // Nodes differ, so that each run covers both ways. Inside the data directory, the volume takes part

@@ -113,6 +113,13 @@ pub(super) const FIXED: &[NodeOption] = &[
         "The minimum time without a Raft leader before a voter starts an election.",
     ),
     fixed(
+        "erasure_interval_ms",
+        NodeValue::Number(100, 7 * 24 * 60 * 60 * 1_000),
+        NodeDefault::Number(6 * 60 * 60 * 1_000),
+        "How long deleted bytes may stay in the journal or in a segment before it is rewritten. A \
+         shorter time costs more disk bandwidth. See docs/operate/erasure.md.",
+    ),
+    fixed(
         "extra_data_dirs",
         NodeValue::List,
         NodeDefault::None,

@@ -38,6 +38,11 @@ impl Broker {
                 &unindexed,
             )),
         );
+        let overdue = self.replicas.overdue_erasures();
+        add(
+            ERASURE_OVERDUE,
+            Vec::from_iter(name_partitions("partitions that keep deleted data", &overdue)),
+        );
         add(MISCONFIGURED, (self.settings.warnings)(&image));
         add(MISCONFIGURED, self.key_placement.problems.lock().clone());
         add(BUCKET_FAILING, self.tier.iter().flat_map(|tier| tier.problems()).collect());

@@ -134,7 +134,7 @@ fn due(context: &Context, partition: Arc<Partition>) -> Option<Due> {
 
 /// A failed compaction leaves the log unchanged and usable. Only a log that went offline
 /// itself takes its partition offline.
-async fn conclude(partition: &Partition, result: Result<Result<(), LogError>, String>) {
+pub(super) async fn conclude(partition: &Partition, result: Result<Result<(), LogError>, String>) {
     let offline = partition.log().is_some_and(|log| log.offline_reason().is_some());
     match &result {
         Ok(Err(error)) if !offline => {

@@ -6,6 +6,7 @@
 //! what the leader has deleted (the partition's actor does that at once).
 
 mod cleaner;
+mod erasure;
 mod flushing;
 
 use crate::local::Context;
@@ -57,6 +58,7 @@ pub(crate) async fn run(context: Arc<Context>) {
         flushing,
         retaining,
         forgetting,
+        erasure::run(&context),
         cleaning(Logs::Topics),
         cleaning(Logs::Coordinators)
     );

@@ -126,6 +126,17 @@ impl GroupCommit {
         }
     }
 
+    /// Takes a step toward erasing the frames before `sequence`. Returns whether another is needed.
+    pub(crate) async fn erase(self: &Arc<Self>, sequence: u64) -> bool {
+        let journal = Arc::clone(&self.journal);
+        // The journal reports its own failure.
+        let Ok(Ok(Some(usage))) = blocking(move || journal.erase(sequence)).await else {
+            return false;
+        };
+        self.on_usage(usage);
+        true
+    }
+
     async fn drain(self: Arc<Self>) {
         while let Some(batch) = self.queue.next_batch(MAX_LOGS_PER_COMMIT).await {
             let (logs, partitions): (Vec<_>, Vec<_>) = batch.into_iter().unzip();

@@ -26,6 +26,7 @@
 
 mod checkpoint;
 mod decide;
+mod erase;
 mod files;
 mod follow;
 mod horizon;

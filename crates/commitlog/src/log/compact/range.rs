@@ -117,13 +117,18 @@ impl Log {
     }
 
     /// Kafka's rule: a segment waits until its newest record is old enough.
-    fn too_young(&self, slot: &Slot, config: &LogConfig, now_ms: i64) -> Result<bool, LogError> {
+    pub(super) fn too_young(
+        &self,
+        slot: &Slot,
+        config: &LogConfig,
+        now_ms: i64,
+    ) -> Result<bool, LogError> {
         let lag = config.min_compaction_lag_ms;
         Ok(lag > 0 && !self.has_expired(slot, now_ms, lag - 1)?)
     }
 }
 
-fn overdue(slot: &Slot, config: &LogConfig, now_ms: i64) -> Result<bool, LogError> {
+pub(super) fn overdue(slot: &Slot, config: &LogConfig, now_ms: i64) -> Result<bool, LogError> {
     let Some(lag) = config.max_compaction_lag_ms else {
         return Ok(false);
     };

@@ -61,13 +61,23 @@ pub(super) struct JournalFile {
     /// The length of the file.
     pub(super) allocated: u64,
     first_sequence: u64,
+    /// The oldest frame that may still be in the file, even if it was discarded.
+    pub(super) oldest_sequence: Option<u64>,
     /// The logs whose records replay would apply.
     pub(super) logs: Logs,
 }
 
 impl JournalFile {
     pub(super) fn new(path: PathBuf) -> Self {
-        Self { path, file: None, len: 0, allocated: 0, first_sequence: 0, logs: Logs::default() }
+        Self {
+            path,
+            file: None,
+            len: 0,
+            allocated: 0,
+            first_sequence: 0,
+            oldest_sequence: None,
+            logs: Logs::default(),
+        }
     }
 
     pub(super) fn len(&self) -> u64 {
@@ -97,6 +107,7 @@ impl JournalFile {
             Some(file) => file,
             None => self.file.insert(create(shared.vfs(), &self.path)?),
         };
+        self.oldest_sequence.get_or_insert(sequence);
         let end = self.len + frame.iter().map(|piece| piece.len() as u64).sum::<u64>();
         let padding = if end <= self.allocated {
             // The system would first read a page that is overwritten only in part.
@@ -136,7 +147,7 @@ impl JournalFile {
         if let Some(file) = &self.file {
             truncate(&**file, &self.path)?;
         }
-        (self.len, self.allocated) = (0, 0);
+        (self.len, self.allocated, self.oldest_sequence) = (0, 0, None);
         self.logs.clear();
         Ok(())
     }

@@ -371,6 +371,37 @@ impl Journal {
         Ok(state.usage())
     }
 
+    /// The sequence of the next frame.
+    #[must_use]
+    pub fn next_sequence(&self) -> u64 {
+        self.state.lock().sequence
+    }
+
+    /// Takes a step toward removing the bytes of all frames before `sequence`, which a file otherwise
+    /// keeps until they are overwritten. Returns `None` when they are gone. Until then, call it again
+    /// after the checkpoint that the returned usage may need.
+    ///
+    /// # Errors
+    /// The journal has failed.
+    pub fn erase(&self, sequence: u64) -> Result<Option<JournalUsage>, LogError> {
+        let state = &mut *self.state.lock();
+        state.check_online()?;
+        let is_old = |file: &JournalFile| file.oldest_sequence.is_some_and(|it| it < sequence);
+        if !is_old(&state.active) && !is_old(&state.previous) {
+            return Ok(None);
+        }
+        if state.previous.len() == 0 {
+            if is_old(&state.previous) {
+                let truncated = state.previous.truncate();
+                state.note_failure(truncated)?;
+            }
+            if is_old(&state.active) {
+                std::mem::swap(&mut state.active, &mut state.previous);
+            }
+        }
+        Ok(Some(state.usage()))
+    }
+
     /// Syncs all segments that the journal covers, and truncates its files. For a clean stop.
     ///
     /// # Errors

@@ -433,6 +433,35 @@ fn a_checkpoint_leaves_unsynced_appends_to_the_journal() -> Result<(), LogError>
 }
 
 #[test]
+fn erasing_removes_old_frames_from_both_files_and_loses_nothing() -> Result<(), LogError> {
+    let vfs = SimVfs::new();
+    let journal = open(&vfs, LARGE);
+    let killed = log(&journal, 0);
+    let has_old_frame = || {
+        let state = journal.state.lock();
+        [&state.active, &state.previous].iter().flat_map(|it| &it.file).any(|file| {
+            let mut bytes = Vec::new();
+            file.read_at(0, 1 << 20, &mut bytes).expect("readable");
+            bytes.windows(6).any(|it| it == b"secret")
+        })
+    };
+    assert!(write(&journal, &killed, "secret"));
+    journal.shrink(0).and_then(|_| checkpoint(&journal))?;
+    assert!(has_old_frame(), "a checkpoint only invalidates its file");
+    assert!(write(&journal, &killed, "secret"));
+    let (sequence, mut records) = (journal.next_sequence(), 2);
+    while journal.erase(sequence)?.is_some() {
+        assert!(write(&journal, &killed, "new") && records < 5);
+        records += 1;
+        checkpoint(&journal)?;
+    }
+    assert!(!has_old_frame());
+    vfs.crash(0);
+    assert_eq!(log(&open(&vfs, LARGE), 0).bounds().end, records);
+    Ok(())
+}
+
+#[test]
 fn it_grows_with_the_number_of_busy_logs() {
     let journal = open(&SimVfs::new(), DEFAULT_JOURNAL_BYTES);
     let mut state = journal.state.lock();
@@ -669,6 +698,7 @@ fn committed_records_survive_and_removed_ones_stay_away() {
             for _ in 0..rng.random_range(1..80) {
                 let index = rng.random_range(0..models.len());
                 match rng.random_range(0..12) {
+                    10 if index == 0 => drop(journal.erase(journal.next_sequence())),
                     10 => drop(journal.shrink(500)),
                     11 => drop(journal.update_link()),
                     0 => drop(checkpoint(&journal)),

@@ -1,6 +1,7 @@
 //! Compaction: which records stay, and what a crash leaves.
 
 mod crashes;
+mod erasure;
 mod headers;
 mod indexes;
 pub(super) mod producers;
