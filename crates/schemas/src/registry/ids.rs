@@ -2,7 +2,8 @@
 //!
 //! Producers cache ids, and records keep them, so an id must not be reused even if a restore or a
 //! promotion has lost it. After such an event, ids continue far from all known ones. The place is
-//! random, because a fixed distance would repeat when one backup is restored twice.
+//! random, because a fixed distance would repeat when one backup is restored twice. A new registry
+//! starts at such a place too, so that records from another cluster are not decoded with its schemas.
 
 use super::record::IdCursor;
 use super::state::State;
@@ -24,22 +25,16 @@ pub(super) const MAX_ID: u32 = i32::MAX.unsigned_abs();
 pub struct Origin {
     /// Changes whenever the log may have lost records.
     pub lineage: String,
-    /// Whether the cluster may replace one whose whole registry is lost.
-    pub has_predecessor: bool,
     pub random: u32,
 }
 
 impl Origin {
     /// Returns the next unused id, and whether it follows a gap.
     pub(super) fn next_id(&self, state: &State) -> (u32, bool) {
-        let next = match &state.cursor {
-            None if state.schemas.is_empty() && !self.has_predecessor => Some(1),
-            Some(cursor) if cursor.lineage == self.lineage => Some(cursor.next),
-            _ => None,
-        };
+        let next = state.cursor.as_ref().filter(|it| it.lineage == self.lineage).map(|it| it.next);
         match next.filter(|id| *id <= MAX_ID && !state.schemas.contains_key(id)) {
             Some(id) => (id, false),
-            None => (self.jump(state), true),
+            None => (self.jump(state), !state.schemas.is_empty()),
         }
     }
 

@@ -4,13 +4,23 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-#[derive(Clone, Default)]
+#[derive(Clone)]
 struct Registry {
     state: State,
     log: Vec<Record>,
     origin: Origin,
     /// `None` has all rights.
     rights: Option<Vec<Right<'static>>>,
+}
+
+/// Its ids start at 1, like those of a registry from 0.5.0.
+impl Default for Registry {
+    fn default() -> Self {
+        let (mut state, origin) = (State::default(), Origin::default());
+        let cursor = Record(super::record::Change::Ids(origin.cursor(1)));
+        state.apply(cursor.clone());
+        Self { state, log: vec![cursor], origin, rights: None }
+    }
 }
 
 impl Caller for Registry {
@@ -153,7 +163,7 @@ fn ids_skip_those_that_a_restore_may_have_lost() {
     let mut backup = Registry::default();
     backup.register("s", record("a"));
     let restore = |from: &Registry, lineage: &str, random| {
-        let origin = Origin { lineage: lineage.into(), has_predecessor: true, random };
+        let origin = Origin { lineage: lineage.into(), random };
         let mut restored = Registry { origin, ..from.clone() };
         (
             ["b", "c"].map(|it| {
@@ -166,7 +176,9 @@ fn ids_skip_those_that_a_restore_may_have_lost() {
     assert_eq!(ids, [100_000_000, 100_000_001]);
     assert_eq!(restore(&backup, "y", u32::MAX).0[0], 594_967_295);
     assert!(restore(&restored, "z", 2).0[0] > 101_000_001);
-    assert_eq!(restore(&Registry::default(), "x", 0).0, ids);
+    let new = Registry { state: State::default(), log: Vec::new(), ..Registry::default() };
+    assert_eq!(restore(&new, "", 0).0, ids);
+    assert_eq!(restore(&new, "", 7).0, [100_000_007, 100_000_008]);
 }
 
 #[test]

@@ -126,7 +126,6 @@ async fn decide(
 ) -> Decision {
     let origin = Origin {
         lineage: snapshot.history.as_ref().map(|it| it.lineage.clone()).unwrap_or_default(),
-        has_predecessor: request.parses() && topic::has_predecessor(&broker.metadata.image()),
         random: rand::random(),
     };
     let permits = if request.parses() { &broker.schemas.parsers } else { &broker.schemas.readers };

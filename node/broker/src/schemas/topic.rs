@@ -62,18 +62,6 @@ impl History {
     }
 }
 
-/// Whether records or clients may have ids from a registry that this cluster no longer has.
-pub(super) fn has_predecessor(image: &Image) -> bool {
-    !image.mirrors.topics.is_empty()
-        || image.restores().next().is_some()
-        || image.deleted.values().any(|it| it.topic.name == SCHEMAS_TOPIC)
-        || image
-            .topics
-            .keys()
-            .filter_map(|id| image.partition(*id, 0))
-            .any(|it| it.leader_epoch.0 >= EPOCH_JUMP || it.unclean_epoch.is_some())
-}
-
 /// Called at the first change, because an existing topic blocks a restore and a mirror.
 pub(super) async fn create(broker: &Broker, deadline: Instant) -> Result<(), ApiError> {
     broker.metadata.image().require_level(FeatureLevel::SCHEMAS)?;

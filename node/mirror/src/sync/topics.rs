@@ -7,6 +7,7 @@ use crate::source::{Source, TopicInfo, Topology};
 use ottla_metadata::controller::{MirrorAction, SourceTopic};
 use ottla_metadata::image::Image;
 use ottla_metadata::records::{FeatureLevel, StopReason};
+use ottla_proto::SCHEMAS_TOPIC;
 use ottla_proto::{PartitionId, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,10 +19,17 @@ pub(super) async fn sync(
 ) -> Result<Topology> {
     let (mut topology, image) = (source.topology(None).await?, link.node.metadata.image());
     let mut names = Vec::new();
+    // Its ids may mean other schemas here, so the topics that could use them wait too.
+    let has_other_registry = topology.topics.contains_key(SCHEMAS_TOPIC)
+        && link.selection.has_topic(SCHEMAS_TOPIC)
+        && classify(&image, &link.name, SCHEMAS_TOPIC, 1).is_err();
     for (name, topic) in &topology.topics {
         match classify(&image, &link.name, name, topic.partitions()) {
             Ok(Local::Following) => names.push(name.as_str()),
             _ if !link.selection.has_topic(name) => {}
+            Ok(Local::Missing) if has_other_registry => {
+                problems.push(format!("topic `{name}` is not copied until `{SCHEMAS_TOPIC}` is"))
+            }
             Ok(Local::Missing) => names.push(name),
             Ok(Local::Promoted) => {}
             Err(cause) => problems.push(format!("topic `{name}` is not copied: {cause}")),
