@@ -37,6 +37,10 @@ pub(crate) struct Args {
     #[arg(long, value_name = "NAME[,…]", value_delimiter = ',')]
     allow: Vec<String>,
 
+    /// Report the topics and queues with this prefix that the files do not declare.
+    #[arg(long, value_name = "PREFIX")]
+    report_undeclared: Option<String>,
+
     /// Apply only these sections.
     #[arg(long, value_name = "SECTION[,…]", value_delimiter = ',', value_parser = SECTIONS)]
     only: Vec<String>,
@@ -67,7 +71,7 @@ pub(crate) struct Export {
 }
 
 pub(crate) async fn run(
-    Args { paths, dry_run, allow, only, connection }: Args,
+    Args { paths, dry_run, allow, report_undeclared, only, connection }: Args,
 ) -> anyhow::Result<ExitCode> {
     let (documents, format) = (ottla_apply::load(&paths)?, connection.format);
     let (admin, mode) =
@@ -75,7 +79,7 @@ pub(crate) async fn run(
     let plan = ottla_apply::prepare(
         &admin,
         &documents,
-        &Scope { sections: only, ..Scope::default() },
+        &Scope { sections: only, owned_prefix: report_undeclared, ..Scope::default() },
         mode,
     )
     .await?;
@@ -132,7 +136,7 @@ pub(crate) async fn set_up(
 pub(crate) async fn export(
     Export { prefix, only, connection }: Export,
 ) -> anyhow::Result<ExitCode> {
-    let scope = Scope { sections: only, prefix: prefix.unwrap_or_default() };
+    let scope = Scope { sections: only, prefix: prefix.unwrap_or_default(), ..Scope::default() };
     let (file, warnings) = ottla_apply::export(&connection.client().await?.admin(), &scope).await?;
     warnings.iter().for_each(|it| warn(it, connection.format));
     match connection.format {

@@ -13,6 +13,7 @@ mod certs;
 mod cluster;
 mod completion;
 mod connection;
+mod consent;
 mod consume;
 mod dev;
 mod escapes;

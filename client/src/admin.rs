@@ -124,17 +124,26 @@ pub(crate) fn missing(field: &str) -> ClientError {
 #[derive(Clone, Debug)]
 pub struct Admin {
     client: Client,
+    pub(crate) consent: bool,
 }
 
 impl Client {
     /// Returns a handle for admin operations.
     #[must_use]
     pub fn admin(&self) -> Admin {
-        Admin { client: self.clone() }
+        Admin { client: self.clone(), consent: false }
     }
 }
 
 impl Admin {
+    /// Returns a handle whose changes may delete copies of records, or move the keys of a compacted
+    /// topic or an ordered queue. Otherwise they fail with `CONSENT_REQUIRED`, which describes the
+    /// consequence.
+    #[must_use]
+    pub fn with_consent(&self) -> Self {
+        Self { consent: true, ..self.clone() }
+    }
+
     /// Creates a topic. Returns once the node that handled the request has applied the change.
     ///
     /// # Errors
@@ -199,6 +208,7 @@ impl Admin {
             unset: change.unset,
             validate_only: change.validate_only,
             request_id: request_id(),
+            consent: self.consent,
         };
         let call = async |to: Connection, request| to.topics().alter_topic_config(request).await;
         let answer = self.administer("altering the topic", Asked::ToChange, request, call).await?;
@@ -228,6 +238,7 @@ impl Admin {
             partitions,
             validate_only,
             request_id,
+            consent: self.consent,
             ..Default::default()
         };
         let call = async |to: Connection, request| to.topics().create_partitions(request).await;

@@ -4,11 +4,39 @@ use crate::channel::Connection;
 use crate::client::Asked;
 use crate::{Admin, ClientError};
 use bytes::Bytes;
+use ottla_proto::queue_export::QueueExport;
 use ottla_proto::v1;
+use std::collections::BTreeSet;
 
 const ENTRIES_PER_REQUEST: usize = 1_000;
 
 impl Admin {
+    /// Reads the jobs of the partitions in a queue's description. Also returns the name and id of their topics.
+    ///
+    /// # Errors
+    ///
+    /// Fails with an error such as `UNKNOWN_GROUP`.
+    pub async fn export_share_group(
+        &self,
+        name: &str,
+        queue: &v1::DescribeShareGroupResponse,
+    ) -> Result<(QueueExport, BTreeSet<(String, Bytes)>), ClientError> {
+        let (mut export, mut topic_ids) = (QueueExport::new(name, queue), BTreeSet::new());
+        for &v1::SharePartition { ref topic, partition, .. } in &queue.partitions {
+            let (mut pages, mut resume) = (Vec::new(), Some(0));
+            while let Some(offset) = resume {
+                let group = name.to_owned();
+                let page = v1::ListJobsRequest { group, topic: topic.clone(), partition, offset };
+                let page = self.list_jobs(page).await?;
+                resume = page.resume_offset;
+                topic_ids.insert((topic.clone(), page.topic_id.clone()));
+                pages.push(page);
+            }
+            export.add_jobs(topic, partition, pages);
+        }
+        Ok((export, topic_ids))
+    }
+
     /// Creates topics that reject clients until [`finish_restore`](Self::finish_restore), and returns
     /// their ids. Topics of the same restore may already exist.
     ///

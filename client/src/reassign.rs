@@ -47,6 +47,7 @@ impl Admin {
             partitions,
             validate_only,
             request_id: request_id(),
+            consent: self.consent,
         };
         let call = async |to: Connection, request| to.topics().reassign_partitions(request).await;
         let answer =
@@ -116,8 +117,12 @@ impl Admin {
         goal: v1::start_moves_request::Goal,
         validate_only: bool,
     ) -> Result<v1::StartMovesResponse, ClientError> {
-        let request =
-            v1::StartMovesRequest { goal: Some(goal), validate_only, request_id: request_id() };
+        let request = v1::StartMovesRequest {
+            goal: Some(goal),
+            validate_only,
+            request_id: request_id(),
+            consent: self.consent,
+        };
         let call = async |to: Connection, request| to.cluster().start_moves(request).await;
         self.administer("starting moves", Asked::ToChange, request, call).await
     }

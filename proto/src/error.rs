@@ -161,6 +161,19 @@ impl ApiError {
         ) || self.is_token_expired()
     }
 
+    /// The error for a change that has a consequence. `remedy` says how to consent.
+    #[must_use]
+    pub fn needs_consent(consequence: &str, remedy: &str) -> Self {
+        let message = format!("this change needs consent, because {consequence}. {remedy}");
+        Self::new(R::ConsentRequired, message).with("consequence", consequence)
+    }
+
+    /// What a change that needs consent would do.
+    #[must_use]
+    pub fn consequence(&self) -> Option<&str> {
+        self.metadata.get("consequence").map(String::as_str)
+    }
+
     /// Whether the write may have been applied. If this is false, it certainly was not.
     #[must_use]
     pub fn is_indefinite(&self) -> bool {
@@ -231,6 +244,7 @@ impl ApiError {
             | R::NodeInUse
             | R::UnsupportedFeatureLevel
             | R::FeatureLevelTooLow
+            | R::ConsentRequired
             | R::OutOfOrderSequence
             | R::InvalidProducerEpoch
             | R::TransactionCoordinatorFenced

@@ -94,7 +94,7 @@ async fn request(
             nodes.truncate(REPLICAS);
             let what = format!("move {partition} to {nodes:?}");
             let plan = [(partition, nodes)].into();
-            (what, admin.reassign(TOPIC, plan, false).await.map(drop))
+            (what, admin.with_consent().reassign(TOPIC, plan, false).await.map(drop))
         }
         9 => {
             let cancelled = admin.cancel_reassignments(TOPIC, vec![partition]).await;

@@ -72,7 +72,7 @@ async fn once(client: &Client, request: &Request) -> Result<bool, ClientError> {
     match request {
         Request::Move(partition, nodes) => {
             let plan = [(*partition, nodes.clone())].into();
-            admin.reassign(TOPIC, plan, false).await.map(|_| true)
+            admin.with_consent().reassign(TOPIC, plan, false).await.map(|_| true)
         }
         Request::Create(name) => {
             let (name, partitions, replication_factor) = ((*name).to_owned(), 2, 3);

@@ -1,10 +1,15 @@
 //! With default settings, nothing gives a wrong result, loses data or exposes it.
 
+mod consent;
+mod erasure;
+
 use crate::plain::{fetch, ottla, succeeded};
 use crate::queue_edges::{JOBS, PATIENCE, next, one_node, send, until_dead_letters};
 use anyhow::Context as _;
-use ottla_chaos::process::{Cluster, binary};
-use ottla_client::{Consumer, Producer, ProducerOptions, ProducerRecord, Transaction};
+use ottla_chaos::process::{Cluster, binary, wait_until};
+use ottla_client::{
+    Consumer, Producer, ProducerOptions, ProducerRecord, StartPosition, Transaction,
+};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Output};
@@ -28,6 +33,41 @@ async fn write_in(producer: &Producer, value: &'static str) -> anyhow::Result<Tr
     let transaction = producer.begin().await?;
     producer.send_and_wait(JOBS, ProducerRecord::value(value)).await?;
     Ok(transaction)
+}
+
+#[tokio::test]
+async fn a_node_does_not_open_its_ports_to_other_hosts() -> anyhow::Result<()> {
+    let dir = tempfile::tempdir()?;
+    let node = |more: &[&str]| {
+        let mut command = Command::new(binary()?);
+        command.args(["node", "--node-id=1", "--cluster-id=c", "--voters=1=127.0.0.1:1"]);
+        // As in the image.
+        command.env("OTTLA_LISTEN", "0.0.0.0:1").env("OTTLA_DATA_DIR", dir.path().join("data"));
+        anyhow::Ok(command.arg("--advertise=127.0.0.1:1").args(more).output()?)
+    };
+    for flags in [&[][..], &["--check"]] {
+        assert!(error(node(flags)?)?.contains("Set `allow_unauthenticated = true`"), "{flags:?}");
+    }
+    let allowed = text(node(&["--check", "--set=allow_unauthenticated=true"])?)?;
+    assert!(allowed.contains("open to other hosts without authentication"), "{allowed}");
+    Ok(())
+}
+
+#[tokio::test]
+async fn operators_see_which_clients_do_not_wait_for_all_replicas() -> anyhow::Result<()> {
+    let (cluster, client) = one_node().await?;
+    let weak = Producer::new(
+        &client,
+        ProducerOptions { acks: ottla_client::Acks::Leader, ..Default::default() },
+    );
+    for (producer, expected) in [(client.producer(), "all"), (weak, "1"), (client.producer(), "1")]
+    {
+        producer.send_and_wait(JOBS, ProducerRecord::value("x")).await?;
+        let listed = cluster.ottla(&["cluster", "clients"])?;
+        let all = listed["clients"].as_array().into_iter().flatten();
+        assert_eq!(all.filter_map(|it| it["acks"].as_str()).min(), Some(expected), "{listed}");
+    }
+    Ok(())
 }
 
 #[tokio::test]
@@ -101,6 +141,32 @@ async fn a_job_id_is_delivered_once_and_its_dead_letter_lasts() -> anyhow::Resul
     until_dead_letters(&client, 1).await?;
     let letters = client.admin().describe_topic(&format!("{JOBS}-dead")).await?;
     assert_eq!(letters.retention_ms(), Some(366 * 86_400_000));
+    Ok(())
+}
+
+#[tokio::test]
+async fn dead_letters_outlast_the_default_retention_of_an_existing_topic() -> anyhow::Result<()> {
+    let cluster = Cluster::start_patient_with(1, "log_retention_check_ms = 100\n").await?;
+    let (client, dead) = (crate::queues::client(&cluster).await?, format!("{JOBS}-dead"));
+    for topic in [JOBS, &dead] {
+        cluster.create_topic(topic, 1, &[]).await?;
+    }
+    send(&client, ProducerRecord::value("letter")).await?;
+    next(&mut client.work_queue(JOBS).open()).await?.reject("failed").await?;
+    until_dead_letters(&client, 1).await?;
+    cluster.ottla(&["cluster", "config", "--set=retention.ms=1"])?;
+    // Retention starts with the coordinator's report. The second round has checked both topics.
+    for round in 0..2 {
+        let topic = format!("expiring-{round}");
+        cluster.create_topic(&topic, 1, &[]).await?;
+        succeeded(ottla(&cluster, &["produce", &topic], b"x\n")?)?;
+        wait_until("a record has expired", async || {
+            anyhow::ensure!(client.offset_of(&topic, 0, StartPosition::Start).await? == 1);
+            Ok(())
+        })
+        .await?;
+    }
+    assert_eq!(text(ottla(&cluster, &["consume", &dead, "--until=end"], b"")?)?, "letter\n");
     Ok(())
 }
 

@@ -21,7 +21,9 @@ pub async fn execute(admin: &Admin, plan: &Plan, timeout: Duration) -> Result<()
         // Schemas depend on each other, and all quotas share one option.
         let in_flight =
             if matches!(phase, Phase::Schemas | Phase::Quotas) { 1 } else { REQUESTS_IN_FLIGHT };
-        let run = async |Change { at, resource, name, steps, .. }: &Change| {
+        let run = async |Change { at, resource, name, steps, impacts, .. }: &Change| {
+            // The caller has consented to the impacts that the plan shows.
+            let admin = &if impacts.is_empty() { admin.clone() } else { admin.with_consent() };
             for (_, step) in steps.iter().filter(|it| it.0 == phase) {
                 let result = Box::pin(send(admin, name, step.clone(), timeout)).await;
                 result.with_context(|| format!("{at}: the run stopped at {resource}; repeat it to make the remaining changes"))?;
@@ -64,6 +66,16 @@ async fn send(admin: &Admin, name: &str, step: Step, timeout: Duration) -> Resul
             admin.alter_topic(name, TopicChange { set, ..TopicChange::default() }).await?;
         }
         Step::DeleteTopic => admin.delete_topic(name).await?,
+        Step::RenameQueue(from) => {
+            let queue = admin.describe_share_group(&from).await?;
+            for request in admin.export_share_group(&from, &queue).await?.0.restore_sequence() {
+                let group = name.to_owned();
+                admin
+                    .restore_share_group(v1::RestoreShareGroupRequest { group, ..request })
+                    .await?;
+            }
+            admin.delete_share_group(&from).await?;
+        }
         Step::SetQueue(options) => admin.alter_share_group(name, options, true).await?,
         Step::Subscribe(topic) => admin.subscribe_share_group(name, [topic]).await?,
         Step::Bind(topic, add) => drop(

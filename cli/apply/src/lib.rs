@@ -17,6 +17,6 @@ pub use core::plan::{Change, Field, Plan};
 pub use core::queues::{queue_option_range, queue_options};
 pub use execute::execute;
 pub use files::load;
-pub use measure::preview_topic;
+pub use measure::{preview_topic, rehearse};
 pub use prepare::{Mode, prepare};
 pub use read::export;

@@ -4,7 +4,40 @@ use crate::core::plan::{Extent, Field, Impact};
 use crate::core::state::State;
 use crate::core::topics::{Shape, amount, compare_shapes};
 use anyhow::Result;
-use ottla_client::{Admin, TopicDescription, v1};
+use ottla_client::{Admin, ClientError, TopicDescription, v1};
+
+/// Validates a change with `validate`. Also returns its consequence, if the cluster needs consent.
+///
+/// # Errors
+/// The cluster would reject the change even with consent.
+pub async fn rehearse<T>(
+    admin: &Admin,
+    validate: impl AsyncFn(&Admin) -> Result<T, ClientError>,
+) -> Result<(T, Option<String>), ClientError> {
+    let result = validate(admin).await;
+    match result.as_ref().err().and_then(consequence) {
+        Some(text) => Ok((validate(&admin.with_consent()).await?, Some(text))),
+        None => Ok((result?, None)),
+    }
+}
+
+pub(crate) fn consequence(error: &ClientError) -> Option<String> {
+    error.api()?.consequence().map(str::to_owned)
+}
+
+/// Describes the existing records that become jobs of a queue, if there are any.
+pub(crate) async fn new_jobs(admin: &Admin, topic: &v1::TopicSummary) -> Result<Option<String>> {
+    let logs = admin.describe_logs(std::slice::from_ref(&topic.name), None).await?.found;
+    let is_empty = logs.len() == topic.partitions as usize
+        && logs.iter().all(|it| it.high_watermark == it.log_start_offset);
+    let (name, records) = (&topic.name, amount(Extent::All, &logs, topic.partitions));
+    Ok((!is_empty).then(|| {
+        format!(
+            "existing records of {name} become jobs, even if another queue has finished them: up to \
+             {records}. `begin = \"end\"` skips them, and `renamed_from` keeps a queue's progress"
+        )
+    }))
+}
 
 pub(crate) async fn measure(
     admin: &Admin,

@@ -5,7 +5,7 @@ use crate::core::documents::{DEV, Documents, Scope};
 use crate::core::plan::{Change, Declared, Permission, Plan, Step, collect_errors};
 use crate::core::state::State;
 use crate::files::read_file;
-use crate::measure::measure;
+use crate::measure::{consequence, measure, new_jobs, rehearse};
 use crate::read::concurrently;
 use anyhow::{Result, ensure};
 use ottla_access::{CLUSTER_NAME, MAX_ACLS_AT_ONCE, Operation, Resource, ResourceKind};
@@ -92,6 +92,10 @@ pub async fn prepare(
     };
     Box::pin(read_declared(admin, &mut state, &declared)).await?;
     let mut plan = declared.plan(&state)?;
+    if let Some(prefix) = &scope.owned_prefix {
+        let queues = admin.list_share_groups().await?;
+        declared.report_undeclared(&mut plan, &state, queues.iter().map(|it| &it.group), prefix);
+    }
     plan.warnings.extend(skipped);
 
     let rights = Rights::read(
@@ -102,6 +106,9 @@ pub async fn prepare(
     let checks = plan.changes.iter_mut().map(async |change| {
         let partitions = state.topics.get(&change.name).map_or(0, |it| it.partitions);
         change.impacts.extend(measure(admin, &change.name, partitions, &change.unmeasured).await?);
+        for topic in change.new_topics.iter().filter_map(|it| state.topics.get(it)) {
+            change.impacts.extend(new_jobs(admin, topic).await?);
+        }
         match change
             .permissions
             .iter()
@@ -110,10 +117,12 @@ pub async fn prepare(
         {
             Err(denial) if mode == Mode::DryRun => Ok(Some(denial.to_string())),
             Err(denial) => Err(denial),
-            Ok(()) => validate(admin, change)
-                .await
-                .map(|()| None)
-                .map_err(|it| locate_rejection(&declared, change, &it)),
+            Ok(()) => {
+                let validated = validate(admin, change).await;
+                let consequences = validated.map_err(|it| locate_rejection(&declared, change, &it));
+                change.impacts.extend(consequences?);
+                Ok(None)
+            }
         }
     });
     collect_errors(
@@ -151,6 +160,8 @@ async fn read_declared(admin: &Admin, state: &mut State, declared: &Declarations
             .map(|it| rights.check(&(ResourceKind::Topic, it.clone(), Operation::Describe))),
     ));
     results.extend(locate(queues, state.read_queues(admin, queues.keys()).await));
+    let old_names = queues.values().filter_map(|it| it.1.as_ref()?.renamed_from.as_ref());
+    results.extend(state.read_queues(admin, old_names).await);
     let pushes = queues.iter().filter_map(|(name, it)| Some((name, it.1.as_ref()?.push.as_ref()?)));
     let pushes = pushes.filter(|(name, _)| {
         [Operation::Alter, Operation::Read]
@@ -185,29 +196,39 @@ async fn read_declared(admin: &Admin, state: &mut State, declared: &Declarations
     collect_errors(results)
 }
 
-/// Only the controller can validate changes of topics.
-async fn validate(admin: &Admin, Change { name, steps, .. }: &Change) -> Result<(), ClientError> {
+/// Only the cluster can validate changes of topics. Returns the consequences that it describes.
+async fn validate(
+    admin: &Admin,
+    Change { name, steps, .. }: &Change,
+) -> Result<BTreeSet<String>, ClientError> {
+    let mut consequences = BTreeSet::new();
     for (_, step) in steps {
-        match step.clone() {
+        let send = async |admin: &Admin| match step.clone() {
             Step::CreateTopic(topic) => {
-                drop(admin.create_topic(NewTopic { validate_only: true, ..topic }).await?)
+                admin.create_topic(NewTopic { validate_only: true, ..topic }).await.map(drop)
             }
             Step::AlterTopic(change) => {
-                drop(admin.alter_topic(name, TopicChange { validate_only: true, ..change }).await?)
+                let change = TopicChange { validate_only: true, ..change };
+                admin.alter_topic(name, change).await.map(drop)
             }
-            Step::AddPartitions(count) => drop(admin.create_partitions(name, count, true).await?),
-            Step::Replicate { factor, can_validate: true } => drop(
-                admin
-                    .start_moves(
-                        Goal::ReplicationFactor(ReplicationFactor { topic: name.clone(), factor }),
-                        true,
-                    )
-                    .await?,
-            ),
-            _ => {}
-        }
+            Step::AddPartitions(count) => {
+                admin.create_partitions(name, count, true).await.map(drop)
+            }
+            Step::Replicate { factor, .. } => {
+                let goal =
+                    Goal::ReplicationFactor(ReplicationFactor { topic: name.clone(), factor });
+                admin.start_moves(goal, true).await.map(drop)
+            }
+            _ => Ok(()),
+        };
+        consequences.extend(match step {
+            Step::Replicate { can_validate: false, .. } => {
+                send(admin).await.err().as_ref().and_then(consequence)
+            }
+            _ => rehearse(admin, send).await?.1,
+        });
     }
-    Ok(())
+    Ok(consequences)
 }
 
 fn locate_rejection(

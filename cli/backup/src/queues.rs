@@ -35,21 +35,9 @@ impl Queue {
         name: &str,
         topics: &BTreeSet<&str>,
     ) -> Result<Self, ClientError> {
-        let found = admin.describe_share_group(name).await?;
-        let (mut export, mut topic_ids) = (QueueExport::new(name, &found), BTreeSet::new());
-        for one in found.partitions.iter().filter(|one| topics.contains(&*one.topic)) {
-            let (topic, partition) = (&one.topic, one.partition);
-            let (mut pages, mut resume) = (Vec::new(), Some(0));
-            while let Some(offset) = resume {
-                let group = name.to_owned();
-                let page = v1::ListJobsRequest { group, topic: topic.clone(), partition, offset };
-                let page = admin.list_jobs(page).await?;
-                resume = page.resume_offset;
-                topic_ids.insert((topic.clone(), page.topic_id.clone()));
-                pages.push(page);
-            }
-            export.add_jobs(topic, partition, pages);
-        }
+        let mut found = admin.describe_share_group(name).await?;
+        found.partitions.retain(|it| topics.contains(&*it.topic));
+        let (export, topic_ids) = admin.export_share_group(name, &found).await?;
         Ok(Self { name: name.to_owned(), has_push: found.push.is_some(), export, topic_ids })
     }
 

@@ -53,6 +53,7 @@ impl Source<'_> {
 impl Log for Source<'_> {
     async fn fetch(&self, offset: u64, isolation: v1::IsolationLevel) -> anyhow::Result<Fetched> {
         let request = v1::FetchRequest {
+            last_leader_epoch: None,
             topic: self.topic.name.clone(),
             topic_id: self.topic.topic_id.clone(),
             partition: self.partition,

@@ -7,7 +7,7 @@ use ottla_client::v1;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// List connected clients, and the requests that nodes rejected in the last 24 hours.
+/// List connected clients, the weakest acks that they write with, and the requests that nodes rejected in the last 24 hours.
 #[derive(clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -35,6 +35,8 @@ type Identity = [String; 6];
 struct Activity {
     nodes: BTreeSet<u64>,
     connections: u32,
+    /// The first is the weakest.
+    acks: BTreeSet<String>,
     rejections: Vec<v1::ClientRejection>,
 }
 
@@ -59,7 +61,9 @@ fn merge(responses: Vec<v1::ListClientsResponse>) -> BTreeMap<Identity, Activity
         for it in clients {
             let identity =
                 [it.client_id, it.user, it.host, it.protocol, it.software, it.software_version];
-            let Activity { nodes, connections, rejections } = all.entry(identity).or_default();
+            let Activity { nodes, connections, acks, rejections } =
+                all.entry(identity).or_default();
+            acks.extend(Some(it.acks).filter(|it| !it.is_empty()));
             nodes.extend(header.as_ref().map(|it| it.node_id));
             *connections += it.connections;
             for new in it.rejections {
@@ -90,10 +94,11 @@ fn text(clients: &BTreeMap<Identity, Activity>) -> String {
         "VERSION",
         "NODES",
         "CONNECTIONS",
+        "ACKS",
         "REJECTED",
     ];
     let (mut rows, mut details) = (Vec::new(), Vec::new());
-    for (identity, Activity { nodes, connections, rejections }) in clients {
+    for (identity, Activity { nodes, connections, acks, rejections }) in clients {
         let names = identity.each_ref().map(|it| known((!it.is_empty()).then(|| printable(it))));
         if !rejections.is_empty() {
             let [client_id, user, host, ..] = &names;
@@ -112,8 +117,16 @@ fn text(clients: &BTreeMap<Identity, Activity>) -> String {
         });
         let rejected: u64 = rejections.iter().map(|it| it.count).sum();
         rows.push(
-            [&names[..], &[output::list(nodes), connections.to_string(), rejected.to_string()]]
-                .concat(),
+            [
+                &names[..],
+                &[
+                    output::list(nodes),
+                    connections.to_string(),
+                    known(acks.first()),
+                    rejected.to_string(),
+                ],
+            ]
+            .concat(),
         );
     }
     [vec![table(&heading, rows)], details].concat().join("\n")
@@ -139,6 +152,7 @@ fn json((identity, activity): (&Identity, &Activity)) -> Value {
         "software_version": version,
         "nodes": activity.nodes,
         "connections": activity.connections,
+        "acks": activity.acks.first(),
         "rejections": Vec::from_iter(activity.rejections.iter().map(rejection)),
     })
 }

@@ -3,6 +3,7 @@
 
 use super::{to_json, warn_no_effect};
 use crate::connection::Connection;
+use crate::consent::Consent;
 use crate::moves;
 use ottla_cli::flags::{each_once, key_value};
 use ottla_cli::output::{Format, count, setting};
@@ -67,6 +68,9 @@ pub(crate) struct Alter {
     dry_run: bool,
 
     #[command(flatten)]
+    consent: Consent,
+
+    #[command(flatten)]
     pub(super) connection: Connection,
 }
 
@@ -95,15 +99,17 @@ pub(super) async fn run(admin: &Admin, args: Alter, format: Format) -> anyhow::R
         unset: args.delete_configs.clone(),
         validate_only: args.dry_run,
     };
-    let topic = admin.alter_topic(&args.name, change).await?;
+    let alter = async |admin: &Admin| admin.alter_topic(&args.name, change.clone()).await;
+    let (topic, consequence) = args.consent.run(admin, args.dry_run, alter).await?;
     warn_no_effect(&topic, &args.configs, format);
-    report(admin, &args, Some(&topic), altered(&topic, args.dry_run), to_json(&topic)).await
+    let text = altered(&topic, args.dry_run);
+    report(admin, &args, (Some(&topic), consequence), text, to_json(&topic)).await
 }
 
 async fn report(
     admin: &Admin,
     args: &Alter,
-    planned: Option<&v1::TopicMetadata>,
+    (planned, consequence): (Option<&v1::TopicMetadata>, Option<String>),
     mut text: String,
     mut json: serde_json::Value,
 ) -> anyhow::Result<()> {
@@ -117,7 +123,8 @@ async fn report(
         ))
         .await
         {
-            Ok((fields, impacts)) => {
+            Ok((fields, mut impacts)) => {
+                impacts.extend(consequence);
                 text += &crate::apply::details(&fields, &impacts);
                 (json["fields"], json["impacts"]) = (json!(fields), json!(impacts));
             }
@@ -131,18 +138,22 @@ async fn report(
 }
 
 async fn grow(admin: &Admin, args: &Alter, partitions: u32) -> anyhow::Result<()> {
-    let grown = admin.create_partitions(&args.name, partitions, args.dry_run).await?;
+    let grow =
+        async |admin: &Admin| admin.create_partitions(&args.name, partitions, args.dry_run).await;
+    let (grown, consequence) = args.consent.run(admin, args.dry_run, grow).await?;
     let mut json = to_json(&grown.topic);
     json["added"] = grown.added.into();
-    report(admin, args, Some(&grown.topic), grown_text(&grown, args.dry_run), json).await
+    report(admin, args, (Some(&grown.topic), consequence), grown_text(&grown, args.dry_run), json)
+        .await
 }
 
 async fn replicate(admin: &Admin, args: &Alter, replicas: u32) -> anyhow::Result<()> {
     let goal =
         Goal::ReplicationFactor(ReplicationFactor { topic: args.name.clone(), factor: replicas });
-    let started = admin.start_moves(goal.clone(), args.dry_run).await?;
+    let start = async |admin: &Admin| admin.start_moves(goal.clone(), args.dry_run).await;
+    let (started, consequence) = args.consent.run(admin, args.dry_run, start).await?;
     if !args.dry_run {
-        moves::wait(admin, &goal, &started, args.connection.timeout).await?;
+        moves::wait(&admin.with_consent(), &goal, &started, args.connection.timeout).await?;
         let partitions = admin.describe_topic(&args.name).await?.topic.partitions;
         let is_done = partitions
             .iter()
@@ -152,7 +163,14 @@ async fn replicate(admin: &Admin, args: &Alter, replicas: u32) -> anyhow::Result
     let what = if args.dry_run { "would have" } else { "has" };
     let each = count(replicas.into(), "replica");
     let text = format!("topic {} {what} {each} of each partition", args.name);
-    report(admin, args, None, text, json!({ "moves": moves::to_json(&started.moves) })).await
+    report(
+        admin,
+        args,
+        (None, consequence),
+        text,
+        json!({ "moves": moves::to_json(&started.moves) }),
+    )
+    .await
 }
 
 fn grown_text(grown: &Grown, dry_run: bool) -> String {

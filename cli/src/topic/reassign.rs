@@ -2,6 +2,7 @@
 
 use super::to_json;
 use crate::connection::Connection;
+use crate::consent::Consent;
 use anyhow::bail;
 use ottla_cli::output::{Format, list, table};
 use ottla_client::{Admin, Reassigned, v1};
@@ -50,6 +51,9 @@ pub(crate) struct Reassign {
     dry_run: bool,
 
     #[command(flatten)]
+    consent: Consent,
+
+    #[command(flatten)]
     pub(super) connection: Connection,
 }
 
@@ -68,16 +72,19 @@ pub(super) async fn run(admin: &Admin, args: Reassign, format: Format) -> anyhow
         format.print(|| status_text(&args.name, &under_way), || status_json(&under_way))?;
         return Ok(());
     }
-    let (outcome, what) = if args.cancel {
-        (admin.cancel_reassignments(&args.name, args.partitions).await?, "cancelled")
+    let ((outcome, consequence), what) = if args.cancel {
+        ((admin.cancel_reassignments(&args.name, args.partitions).await?, None), "cancelled")
     } else {
         let wanted = pairs(args.partitions, args.replicas)?;
         let what = if args.dry_run { "would move" } else { "moving" };
-        (admin.reassign(&args.name, wanted, args.dry_run).await?, what)
+        let start =
+            async |admin: &Admin| admin.reassign(&args.name, wanted.clone(), args.dry_run).await;
+        (args.consent.run(admin, args.dry_run, start).await?, what)
     };
-    let mut json = to_json(&outcome.topic);
-    json["changed"] = outcome.changed.clone().into();
-    Ok(format.print(|| changed_text(&outcome, what), || json)?)
+    let (mut json, impacts) = (to_json(&outcome.topic), consequence.as_slice());
+    (json["changed"], json["impacts"]) = (outcome.changed.clone().into(), impacts.into());
+    let text = || changed_text(&outcome, what) + &crate::apply::details(&[], impacts);
+    Ok(format.print(text, || json)?)
 }
 
 fn pairs(partitions: Vec<u32>, replicas: Vec<Nodes>) -> anyhow::Result<BTreeMap<u32, Vec<u64>>> {

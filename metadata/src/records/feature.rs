@@ -120,6 +120,9 @@ impl FeatureLevel {
     /// From this level on, a group stores the epoch in which a member gained each partition.
     pub const PARTITION_GAIN_EPOCHS: Self = Self(8);
 
+    /// From this level on, coordinators remember deleted queues, and list the ordered ones of a topic.
+    pub const QUEUE_CONSENT: Self = Self(8);
+
     /// The newest level that this release supports.
     #[expect(clippy::cast_possible_truncation, reason = "a handful")]
     pub const NEWEST: Self = Self(NEWEST_VERSIONS.len() as u16);

@@ -58,6 +58,11 @@ impl RequestContext {
     pub fn record_error(&self, error: &ApiError) {
         self.client.iter().for_each(|client| client.record_error(error));
     }
+
+    pub(crate) fn record_acks(&self, acks: ottla_proto::v1::Acks) {
+        self.client.iter().for_each(|client| client.record_acks(acks));
+    }
+
     pub(crate) fn principal(&self) -> &Principal {
         &self.principal
     }

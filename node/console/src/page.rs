@@ -35,6 +35,7 @@ pub(super) const FILES: &[(&str, &str, &str)] = files! {
     "chart.js": SCRIPT,
     "clients.js": SCRIPT,
     "cluster.js": SCRIPT,
+    "consent.js": SCRIPT,
     "deleted-topics.js": SCRIPT,
     "diff.js": SCRIPT,
     "export.js": SCRIPT,

@@ -1,6 +1,7 @@
 // What the autopilot does and why, and the long operations that an operator starts and cancels.
 
-import { call, requestId } from "./call.js";
+import { call } from "./call.js";
+import { callWithConsent } from "./consent.js";
 import { count, duration, number, size, time } from "./text.js";
 import { partitionLink } from "./topics.js";
 import { List, button, confirmed, field, form, h, input, select, table, tiles } from "./ui.js";
@@ -66,7 +67,7 @@ export async function autopilot(page) {
   };
   /** @type {(method: string, request: object) => Promise<string>} */
   const send = async (method, request) => {
-    await call(method, { ...request, request_id: requestId() });
+    if (!(await callWithConsent(method, request))) return "Nothing was changed.";
     await load();
     return "The cluster has accepted the request.";
   };
@@ -75,7 +76,7 @@ export async function autopilot(page) {
   /** @param {object} goal */
   const start = (goal) =>
     page.act(async () => {
-      const { moves, needs_repeating: isOld } = await call("StartMoves", { ...goal, validate_only: true });
+      const { moves, needs_repeating: isOld } = await call("StartMoves", { ...goal, validate_only: true, consent: true });
       if (isOld) throw new Error("Below feature level 7, only the CLI can do this.");
       if (moves.length === 0) return "No partition needs to move.";
       const question = `Move ${count(moves.length, "partition")}, and copy ${bytesOf(moves)}?`;

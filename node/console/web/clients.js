@@ -5,7 +5,7 @@ import { count, number, time, visible } from "./text.js";
 import { List, h, table } from "./ui.js";
 
 /** @typedef {{reason: string, message: string, remedy: string, count: number, last_at_ms: number}} Rejection */
-/** @typedef {{node: number, client_id: string, user: string, host: string, protocol: string, software: string, software_version: string, connections: number, rejections: Rejection[]}} Client */
+/** @typedef {{node: number, client_id: string, user: string, host: string, protocol: string, software: string, software_version: string, connections: number, acks: string, rejections: Rejection[]}} Client */
 
 const REFRESH_MS = 5_000;
 
@@ -32,6 +32,7 @@ const COLUMNS = [
   { title: "Software", wide: true, cell: (one) => visible(`${one.software} ${one.software_version}`.trim()) || "–" },
   { title: "Node", number: true, wide: true, cell: (one) => number(one.node) },
   { title: "Connections", number: true, wide: true, cell: (one) => number(one.connections) },
+  { title: "Acks", wide: true, cell: (one) => one.acks || "–" },
   { title: "Recent rejections", sortKey: lastRejected, cell: (one) => one.rejections.map(rejection) },
 ];
 

@@ -1,6 +1,7 @@
 // All topics, and one of them.
 
 import { cacheLeaders, call, known, logs, requestId } from "./call.js";
+import { callWithConsent } from "./consent.js";
 import { groups } from "./groups.js";
 import { count, duration, meaning, number, plain, size } from "./text.js";
 import { List, button, checkbox, confirmed, field, form, h, input, table } from "./ui.js";
@@ -205,9 +206,8 @@ async function placement(page, name, show, isIndexed) {
   ];
   const add = (values) =>
     page.act(async () => {
-      const request = { name, partitions: Number(values.partitions), request_id: requestId() };
-      const { added } = await call("CreatePartitions", request);
-      return `Added ${count(added, "partition")}.`;
+      const grown = await callWithConsent("CreatePartitions", { name, partitions: Number(values.partitions) });
+      return grown ? `Added ${count(grown.added, "partition")}.` : "Nothing was changed.";
     });
   const more = { type: "number", min: 1, max: MAX_COUNT, required: true };
   const hint = "Adding partitions changes which partition a key maps to";
@@ -256,7 +256,7 @@ function options(page, name, { options: first }, show) {
   };
   const alter = (change) =>
     page.act(async () => {
-      await call("AlterTopicConfig", { name, ...change, request_id: requestId() });
+      if (!(await callWithConsent("AlterTopicConfig", { name, ...change }))) return "Nothing was changed.";
       all = (await call("DescribeTopic", { name })).options;
       edited = null;
       return change.set ? `Updated ${Object.keys(change.set)[0]}.` : `Reset ${change.unset[0]}.`;

@@ -63,6 +63,7 @@ pub(super) fn code(error: &ApiError) -> E {
         R::InvalidTransactionTimeout => E::InvalidTransactionTimeout,
         R::UnknownTransactionalId => E::TransactionalIdNotFound,
         R::FeatureLevelTooLow | R::UnsupportedFeatureLevel => E::UnsupportedVersion,
+        R::ConsentRequired => E::PolicyViolation,
         R::NotCoordinator => E::NotCoordinator,
         R::CoordinatorNotAvailable => E::CoordinatorNotAvailable,
         R::UnknownGroup => E::GroupIdNotFound,

@@ -3643,7 +3643,7 @@ pub mod replication_service_server {
 pub struct ShareRecordKey {
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
-    #[prost(oneof = "share_record_key::Fact", tags = "2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "share_record_key::Fact", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
     pub fact: ::core::option::Option<share_record_key::Fact>,
 }
 /// Nested message and enum types in `ShareRecordKey`.
@@ -3671,10 +3671,19 @@ pub mod share_record_key {
         /// The ShareUser who set the length limit or the TTL. From feature level 5.
         #[prost(message, tag = "8")]
         LimitOf(super::ShareOptionsKey),
+        /// ShareDeletionValue. From feature level 8.
+        #[prost(message, tag = "9")]
+        DeletionOf(super::ShareOptionsKey),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ShareOptionsKey {}
+/// A group that had finished jobs was deleted, and has not been created again.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareDeletionValue {
+    #[prost(uint64, tag = "1")]
+    pub deleted_at_ms: u64,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SharePartitionKey {
     #[prost(bytes = "bytes", tag = "1")]
@@ -3939,7 +3948,7 @@ pub struct ShareRequest {
     pub user: ::core::option::Option<ShareUser>,
     #[prost(
         oneof = "share_request::Request",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 13, 14, 15, 16, 17, 18, 22, 23, 24"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 13, 14, 15, 16, 17, 18, 22, 23, 24, 25"
     )]
     pub request: ::core::option::Option<share_request::Request>,
 }
@@ -3984,6 +3993,8 @@ pub mod share_request {
         Redrive(super::ShareRedrive),
         #[prost(message, tag = "24")]
         ComparePush(super::super::super::v1::ValidatePushRequest),
+        #[prost(message, tag = "25")]
+        ListOrdered(super::ShareListOrdered),
     }
 }
 /// Ties an idempotency key to the records of its first request. `group` is a hash of the key.
@@ -4004,6 +4015,17 @@ pub struct ShareRedrive {
     /// Without its value. Absent: nothing changes.
     #[prost(message, optional, tag = "4")]
     pub job: ::core::option::Option<super::super::v1::ConsumedRecord>,
+}
+/// Describes the ordered groups of a topic that share the coordinator partition of `group`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ShareListOrdered {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub topic_id: ::prost::bytes::Bytes,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ShareGroups {
+    #[prost(message, repeated, tag = "1")]
+    pub groups: ::prost::alloc::vec::Vec<super::super::v1::DescribeShareGroupResponse>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ShareBind {
@@ -4234,7 +4256,7 @@ pub struct ShareCancel {
 pub struct ShareResponse {
     #[prost(
         oneof = "share_response::Answer",
-        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11"
+        tags = "1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12"
     )]
     pub answer: ::core::option::Option<share_response::Answer>,
 }
@@ -4267,6 +4289,8 @@ pub mod share_response {
         NextSequence(u64),
         #[prost(message, tag = "11")]
         PushCompared(super::super::super::v1::ValidatePushResponse),
+        #[prost(message, tag = "12")]
+        Groups(super::ShareGroups),
     }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -1178,6 +1178,9 @@ pub enum ErrorReason {
     UnsupportedFeatureLevel = 85,
     /// The request needs a higher feature level. Upgrade all nodes, then run `ottla cluster features  --upgrade`.
     FeatureLevelTooLow = 86,
+    /// The change would delete copies, break the order of keys, or run finished jobs again. Metadata
+    /// `consequence` describes it, and the message says how to consent. Nothing was changed.
+    ConsentRequired = 87,
     /// An unexpected failure in the node, or a broken connection.
     Internal = 90,
     /// Retry on the coordinator, given in `leader_id` and `leader_endpoint`.
@@ -1307,6 +1310,7 @@ impl ErrorReason {
             Self::NodeInUse => "ERROR_REASON_NODE_IN_USE",
             Self::UnsupportedFeatureLevel => "ERROR_REASON_UNSUPPORTED_FEATURE_LEVEL",
             Self::FeatureLevelTooLow => "ERROR_REASON_FEATURE_LEVEL_TOO_LOW",
+            Self::ConsentRequired => "ERROR_REASON_CONSENT_REQUIRED",
             Self::Internal => "ERROR_REASON_INTERNAL",
             Self::NotCoordinator => "ERROR_REASON_NOT_COORDINATOR",
             Self::CoordinatorNotAvailable => "ERROR_REASON_COORDINATOR_NOT_AVAILABLE",
@@ -1414,6 +1418,7 @@ impl ErrorReason {
                 Some(Self::UnsupportedFeatureLevel)
             }
             "ERROR_REASON_FEATURE_LEVEL_TOO_LOW" => Some(Self::FeatureLevelTooLow),
+            "ERROR_REASON_CONSENT_REQUIRED" => Some(Self::ConsentRequired),
             "ERROR_REASON_INTERNAL" => Some(Self::Internal),
             "ERROR_REASON_NOT_COORDINATOR" => Some(Self::NotCoordinator),
             "ERROR_REASON_COORDINATOR_NOT_AVAILABLE" => {
@@ -2477,7 +2482,8 @@ pub mod share_group_service_client {
             let path = "/ottla.v1.ShareGroupService/RedriveDeadLetters";
             crate::unary::call(&mut self.inner, path, request.into_request()).await
         }
-        /// Deletes a group that has no workers, and its progress.
+        /// Deletes a group that has no workers, and its progress. If it had finished jobs, workers cannot
+        /// re-create it, and `AlterShareGroup` must set `begins_at_end` or `begin_within_ms`.
         pub async fn delete_share_group(
             &mut self,
             request: impl tonic::IntoRequest<super::DeleteShareGroupRequest>,
@@ -2602,7 +2608,8 @@ pub mod share_group_service_server {
             tonic::Response<super::RedriveDeadLettersResponse>,
             tonic::Status,
         >;
-        /// Deletes a group that has no workers, and its progress.
+        /// Deletes a group that has no workers, and its progress. If it had finished jobs, workers cannot
+        /// re-create it, and `AlterShareGroup` must set `begins_at_end` or `begin_within_ms`.
         async fn delete_share_group(
             &self,
             request: tonic::Request<super::DeleteShareGroupRequest>,
@@ -4219,6 +4226,9 @@ pub struct StartMovesRequest {
     /// A unique 16-byte ID. Retries with the same ID are deduplicated.
     #[prost(bytes = "bytes", tag = "4")]
     pub request_id: ::prost::bytes::Bytes,
+    /// Accepts the consequence that `CONSENT_REQUIRED` would describe.
+    #[prost(bool, tag = "5")]
+    pub consent: bool,
     #[prost(oneof = "start_moves_request::Goal", tags = "1, 2")]
     pub goal: ::core::option::Option<start_moves_request::Goal>,
 }
@@ -4426,6 +4436,10 @@ pub struct ConnectedClient {
     /// Those of the last 24 hours, the latest first.
     #[prost(message, repeated, tag = "8")]
     pub rejections: ::prost::alloc::vec::Vec<ClientRejection>,
+    /// The weakest `acks` with which its connections have written: `0`, `1` or `all`. Empty if they
+    /// have not written.
+    #[prost(string, tag = "9")]
+    pub acks: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClientRejection {
@@ -6824,6 +6838,9 @@ pub struct AlterTopicConfigRequest {
     /// Optional, 16 bytes. Deduplicates retries.
     #[prost(bytes = "bytes", tag = "5")]
     pub request_id: ::prost::bytes::Bytes,
+    /// Accepts the consequence that `CONSENT_REQUIRED` would describe.
+    #[prost(bool, tag = "6")]
+    pub consent: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AlterTopicConfigResponse {
@@ -6849,6 +6866,9 @@ pub struct CreatePartitionsRequest {
     /// Explicit replicas for every new partition. Empty: the controller assigns them.
     #[prost(message, repeated, tag = "5")]
     pub assignments: ::prost::alloc::vec::Vec<PartitionReplicas>,
+    /// Accepts the consequence that `CONSENT_REQUIRED` would describe.
+    #[prost(bool, tag = "6")]
+    pub consent: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CreatePartitionsResponse {
@@ -6874,6 +6894,9 @@ pub struct ReassignPartitionsRequest {
     /// A unique 16-byte ID. Retries with the same ID are deduplicated.
     #[prost(bytes = "bytes", tag = "4")]
     pub request_id: ::prost::bytes::Bytes,
+    /// Accepts the consequence that `CONSENT_REQUIRED` would describe.
+    #[prost(bool, tag = "5")]
+    pub consent: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PartitionReplicas {
@@ -8072,6 +8095,11 @@ pub struct FetchRequest {
     /// response may end within a batch, but has at least one record. 0 means no further limit.
     #[prost(uint32, tag = "11")]
     pub max_decoded_bytes: u32,
+    /// The `leader_epoch` of the previous response, when `offset` continues from it. If records before
+    /// `offset` were lost since, and new ones reuse their offsets, the read fails with
+    /// `OFFSET_OUT_OF_RANGE`, and metadata `reused_from` is the offset to continue at.
+    #[prost(uint32, optional, tag = "12")]
+    pub last_leader_epoch: ::core::option::Option<u32>,
 }
 /// The producer's transactional batches between these offsets were aborted.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -8153,6 +8181,8 @@ pub struct ConsumeStart {
     pub isolation: i32,
     #[prost(message, optional, tag = "8")]
     pub filter: ::core::option::Option<RecordFilter>,
+    #[prost(uint32, optional, tag = "9")]
+    pub last_leader_epoch: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ConsumeResponse {

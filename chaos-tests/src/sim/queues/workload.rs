@@ -242,7 +242,7 @@ impl Workload<'_> {
         self.pause(Duration::from_secs(4)).await;
         retry("adding partitions", async || {
             if admin.describe_topic(JOBS).await?.topic.partitions.len() < 3 {
-                admin.create_partitions(JOBS, 3, false).await?;
+                admin.with_consent().create_partitions(JOBS, 3, false).await?;
             }
             Ok(())
         })

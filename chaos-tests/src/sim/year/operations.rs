@@ -131,7 +131,10 @@ impl Year {
     /// Moves a topic, and lets the first replica lead.
     pub(super) async fn assign(&self, topic: &str, replicas: Vec<u64>) -> anyhow::Result<()> {
         retry("moving a partition", async || {
-            self.admin.reassign(topic, [(0, replicas.clone())].into(), false).await?;
+            self.admin
+                .with_consent()
+                .reassign(topic, [(0, replicas.clone())].into(), false)
+                .await?;
             let now = self.admin.elect_leader(topic, 0, Election::Preferred).await?.partition;
             ensure!(now.isr == replicas, "{topic} is on {:?}", now.isr);
             Ok(())

@@ -149,6 +149,36 @@ async fn groups_and_queues_get_every_record_that_is_written_after_a_loss() -> an
 }
 
 #[tokio::test]
+async fn a_consumer_without_a_group_returns_to_the_first_lost_offset() -> anyhow::Result<()> {
+    let mut cluster = cluster_with_records(1).await?;
+    let client = client(&cluster).await?;
+    let consumer = ottla_client::Consumer::builder(&client).subscribe([TOPIC]).build().await?;
+    let expect = async |numbers: Range<u64>| {
+        for value in values(numbers) {
+            let record =
+                tokio::time::timeout(ottla_chaos::process::PATIENCE, consumer.next_record());
+            assert_eq!(record.await??.context("a record")?.value_str(), value);
+        }
+        anyhow::Ok(())
+    };
+    expect(0..10).await?;
+    let mut fetch =
+        ottla_proto::v1::FetchRequest { topic: TOPIC.to_owned(), offset: 10, ..Default::default() };
+    fetch.last_leader_epoch =
+        Some(cluster.log_client(1)?.fetch(fetch.clone()).await?.get_ref().leader_epoch);
+    damage(&crash(&mut cluster, &[1]).await?[0], 4, Vec::truncate)?;
+    start(&mut cluster, &[1])?;
+    accept_loss(&cluster, 4..10).await?;
+    write(&cluster, 10..30).await?;
+    expect(10..30).await?;
+
+    // By now, that offset exists again.
+    let status = cluster.log_client(1)?.fetch(fetch).await.expect_err("it would skip records");
+    assert_eq!(ottla_proto::ApiError::from_status(&status).metadata["reused_from"], "4");
+    Ok(())
+}
+
+#[tokio::test]
 async fn one_command_lists_and_accepts_a_hole_and_a_lost_tail() -> anyhow::Result<()> {
     let mut cluster = cluster_with_records(1).await?;
     let segment = &crash(&mut cluster, &[1]).await?[0];

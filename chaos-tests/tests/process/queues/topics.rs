@@ -94,12 +94,12 @@ async fn retention_spares_jobs_in_added_partitions() -> anyhow::Result<()> {
 /// The deleted queue's read from offset 1 is still waiting for records.
 #[tokio::test]
 async fn a_recreated_queue_ignores_the_reads_of_its_predecessor() -> anyhow::Result<()> {
-    let (_cluster, client) = one_node().await?;
+    let (cluster, client) = one_node().await?;
     send(&client, ProducerRecord::value("new")).await?;
     next(&mut client.work_queue(JOBS).open()).await?.accept().await?;
     wait_until("the worker has left", async || Ok(client.admin().delete_share_group(JOBS).await?))
         .await?;
-    client.admin().subscribe_share_group(JOBS, [JOBS]).await?;
+    cluster.ottla(&["queue", "set", JOBS, "--topic", JOBS, "--begin=start"])?;
     send(&client, ProducerRecord::value("new")).await?;
     expect_new_jobs(&client, 2).await
 }

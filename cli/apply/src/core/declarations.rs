@@ -83,6 +83,31 @@ impl Declarations {
             .any(|it| it.text.is_some())
     }
 
+    /// Reports the topics and queues with a prefix that the files do not name.
+    pub(crate) fn report_undeclared<'a>(
+        &self,
+        plan: &mut Plan,
+        state: &'a State,
+        queues: impl Iterator<Item = &'a String>,
+        prefix: &str,
+    ) {
+        let old_names = self.queues.values().filter_map(|it| it.1.as_ref()?.renamed_from.as_ref());
+        let old_names = Vec::from_iter(old_names);
+        // Nodes create these.
+        let is_automatic = |name: &str| {
+            ottla_proto::is_internal_topic(name)
+                || name == ottla_proto::SCHEMAS_TOPIC
+                || name.strip_suffix("-dead").is_some_and(|it| state.topics.contains_key(it))
+        };
+        let topics = state.topics.keys();
+        let topics = topics.filter(|it| !self.topics.contains_key(*it) && !is_automatic(it));
+        let queues = queues.filter(|it| !self.queues.contains_key(*it) && !old_names.contains(it));
+        let all = topics.map(|it| ("topic", it)).chain(queues.map(|it| ("queue", it)));
+        for (kind, name) in all.filter(|it| it.1.starts_with(prefix)) {
+            plan.warn_of_drift(&anyhow::anyhow!("{kind} {name} exists, but is not declared"));
+        }
+    }
+
     pub(crate) fn plan(&self, state: &State) -> Result<Plan> {
         let mut plan = Plan { cluster_id: state.cluster_id().to_owned(), ..Plan::default() };
         let kept = state
@@ -101,6 +126,19 @@ impl Declarations {
                 queues::plan(&mut plan, state, &names, name, at, it.as_ref())
             }),
         );
+        results.extend(self.queues.values().map(|(at, queue)| {
+            let old = queue.as_ref().and_then(|it| it.renamed_from.as_ref());
+            let uses = self
+                .queues
+                .values()
+                .filter(|it| it.1.as_ref().is_some_and(|it| it.renamed_from.as_ref() == old));
+            match old.filter(|old| self.queues.contains_key(*old) || uses.count() > 1) {
+                Some(old) => Err(at.error(format_args!(
+                    "queue {old} is renamed here, so no other declaration may name it"
+                ))),
+                None => Ok(()),
+            }
+        }));
         results.extend(schemas::plan(&mut plan, state, &self.schemas)?);
         results.extend(
             self.users

@@ -16,6 +16,8 @@ pub struct Scope {
     /// Empty means all.
     pub sections: Vec<String>,
     pub prefix: String,
+    /// The files should declare all topics and queues with this prefix.
+    pub owned_prefix: Option<String>,
 }
 
 impl Scope {

@@ -37,6 +37,9 @@ pub struct Change {
     /// Those whose extent only the partitions' leaders know.
     #[serde(skip)]
     pub(crate) unmeasured: Vec<Impact>,
+    /// The topics whose existing records become jobs of this queue.
+    #[serde(skip)]
+    pub(crate) new_topics: Vec<String>,
     #[serde(skip)]
     pub(crate) at: Location,
     #[serde(skip)]
@@ -100,6 +103,8 @@ pub(crate) enum Step {
     /// Waits for that many replicas first.
     RaiseMinIsr(u32),
     DeleteTopic,
+    /// Moves the progress, options and bindings of the queue with this name.
+    RenameQueue(String),
     SetQueue(v1::ShareGroupOptions),
     Subscribe(String),
     Bind(String, Vec<v1::RecordFilter>),
@@ -145,6 +150,7 @@ impl Change {
             fields,
             impacts,
             unmeasured,
+            new_topics: Vec::new(),
             permissions,
             steps,
         }

@@ -97,7 +97,7 @@ fn only_changes_that_destroy_or_move_records_have_an_impact() {
         (("flush.ms", "1"), "config.cleanup.policy = 'compact'", Some(Extent::All)),
         (("flush.ms", "1"), "config.retention.bytes = '1kB'", Some(Extent::BeyondBytes(1000))),
         (("flush.ms", "1"), "partitions = 3", Some(Extent::All)),
-        (("flush.ms", "1"), "replication_factor = 2", Some(Extent::All)),
+        (("flush.ms", "1"), "replication_factor = 4", Some(Extent::All)),
         (("flush.ms", "1"), "absent = true", Some(Extent::All)),
     ] {
         let plan = plan(&state(&[old]), &format!("[topics.t]\n{new}")).unwrap();

@@ -30,6 +30,7 @@ pub(crate) struct Answer {
     pub(crate) next_offset: u64,
     pub(crate) high_watermark: u64,
     pub(crate) log_start_offset: u64,
+    pub(crate) leader_epoch: u32,
     /// Transactions whose records do not count.
     pub(crate) aborted: Vec<v1::AbortedTransaction>,
 }
@@ -159,7 +160,14 @@ mod tests {
     fn answer(batches: Vec<Bytes>, next_offset: u64) -> Answer {
         let batches = Bytes::from(batches.concat());
         let (high_watermark, aborted) = (next_offset, Vec::new());
-        Answer { batches, next_offset, high_watermark, log_start_offset: 0, aborted }
+        Answer {
+            batches,
+            next_offset,
+            high_watermark,
+            log_start_offset: 0,
+            leader_epoch: 0,
+            aborted,
+        }
     }
 
     fn packed_at(base_offset: u64, values: &[&str]) -> Bytes {

@@ -204,6 +204,7 @@ fn read_message(answer: v1::ConsumeResponse) -> Result<Answer, ClientError> {
         next_offset: answer.next_offset,
         high_watermark: answer.high_watermark,
         log_start_offset: answer.log_start_offset,
+        leader_epoch: answer.leader_epoch,
         aborted: answer.aborted,
     })
 }

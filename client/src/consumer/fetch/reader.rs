@@ -68,6 +68,8 @@ pub struct PartitionReader {
     options: ReaderOptions,
     /// Offset of the next record to hand out.
     position: u64,
+    /// The leader epoch in which the reader reached its position.
+    pub(crate) leader_epoch: Option<u32>,
     until: Option<u64>,
     filter: Option<v1::RecordFilter>,
     stream: Option<ConsumeStream>,
@@ -105,6 +107,7 @@ impl PartitionReader {
             partition,
             options,
             position,
+            leader_epoch: None,
             until: None,
             filter: None,
             stream: None,
@@ -205,6 +208,7 @@ impl PartitionReader {
                     return Err(error);
                 }
             };
+            self.leader_epoch = Some(answer.leader_epoch);
             stream.keep(answer);
             stream.received(credit);
             self.kept.add(credit);
@@ -338,6 +342,7 @@ impl PartitionReader {
             topic_id: self.options.topic_id.map(|id| id.to_wire().into()).unwrap_or_default(),
             isolation: self.options.isolation.to_wire().into(),
             filter: self.filter.clone(),
+            last_leader_epoch: self.leader_epoch,
         };
         ConsumeStream::open(&self.client, from, start, self.window(), self.kept).await
     }
@@ -401,6 +406,7 @@ impl Client {
             next_offset: answer.next_offset,
             high_watermark: answer.high_watermark,
             log_start_offset: answer.log_start_offset,
+            leader_epoch: answer.leader_epoch,
             aborted: answer.aborted,
         };
         Ok(answer.read(partition, offset, None)?.0)

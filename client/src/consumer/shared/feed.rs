@@ -48,15 +48,20 @@ impl Feed {
         let mut buffered = Credit::default();
         let mut backoff = Backoff::default();
         let mut has_read = false;
+        // The position of the last reader, and the leader epoch in which it got there.
+        let mut reached = None;
         loop {
             let (error, read_something) = match self.open(at).await {
                 Ok(mut reader) => {
                     reader.kept = buffered;
+                    reader.leader_epoch =
+                        reached.and_then(|(last, epoch)| (last == at).then_some(epoch));
                     let (error, read_something) = self.read(&mut reader).await;
                     buffered = reader.kept;
                     let Some(error) = error else { return };
                     has_begun |= reader.has_begun();
                     at = StartPosition::Offset(reader.position());
+                    reached = reader.leader_epoch.map(|epoch| (at, epoch));
                     (error, read_something)
                 }
                 Err(error) => (error, false),
@@ -218,8 +223,9 @@ impl Feed {
         };
         let start =
             self.client.offset_of(&partition.topic, partition.partition, StartPosition::Start);
-        match start.await {
-            Ok(offset) if !may_continue(offset) => {
+        let reused = error.api().and_then(|it| it.metadata.get("reused_from")?.parse::<u64>().ok());
+        match start.await.map(|start| start.max(reused.unwrap_or(0))) {
+            Ok(offset) if reused != Some(offset) && !may_continue(offset) => {
                 let error = ConsumerError::OutOfRange { partition, offset: from, error };
                 shared.tell(|shelf| shelf.error(error));
                 After::End

@@ -313,6 +313,14 @@ impl Default for TopicConfig {
 }
 
 impl TopicConfig {
+    /// Whether the topic checks its records against this one of its two subjects.
+    #[must_use]
+    pub fn validates_subject(&self, subject: &str) -> bool {
+        let is_key = subject.ends_with("-key");
+        let mode = if is_key { self.schema_key_validation } else { self.schema_value_validation };
+        mode != SchemaValidation::None
+    }
+
     /// Reads options by name.
     ///
     /// # Errors

@@ -63,6 +63,7 @@ impl Operation for v1::AlterTopicConfigRequest {
     type Response = v1::AlterTopicConfigResponse;
 
     async fn execute(mut self, call: Call<'_>) -> Result<Self::Response, ApiError> {
+        Box::pin(super::consent::check_options(call, &self)).await?;
         Box::pin(crate::log::keys::enable::prepare(call.broker, &mut self)).await?;
         call.broker.check_tiering(&self.set)?;
         discard_unstorable(call, &mut self.set, &mut self.unset).await?;

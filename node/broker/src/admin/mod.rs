@@ -6,6 +6,7 @@ mod addresses;
 mod cluster;
 mod conditions;
 mod configs;
+mod consent;
 pub(crate) mod deleted;
 mod forecast;
 mod health;
@@ -58,9 +59,9 @@ macro_rules! controller_operations {
 
 controller_operations! {
     DeleteTopicRequest PurgeTopicRequest RestoreTopicRequest
-    CreatePartitionsRequest ElectLeaderRequest AcceptLossRequest
-    ReassignPartitionsRequest CancelReassignmentsRequest DescribeQuorumRequest AddVoterRequest
+    ElectLeaderRequest AcceptLossRequest
+    CancelReassignmentsRequest DescribeQuorumRequest AddVoterRequest
     RemoveNodeRequest ReplaceDiskRequest DrainNodeRequest UpgradeFeaturesRequest
-    DescribeAutopilotRequest AlterAutopilotRequest StartMovesRequest
+    DescribeAutopilotRequest AlterAutopilotRequest
     AlterUserRequest DeleteUserRequest
 }

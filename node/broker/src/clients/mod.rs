@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use rejections::Rejections;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
 const MAX_SOFTWARE_BYTES: usize = 100;
@@ -48,7 +49,12 @@ struct Identity {
 pub struct Client {
     identity: Identity,
     registry: Arc<Clients>,
+    /// The weakest `acks` of its writes, as an index of `ACKS`.
+    acks: AtomicUsize,
 }
+
+/// From the strongest to the weakest, after that of a client that has not written.
+const ACKS: [&str; 4] = ["", "all", "1", "0"];
 
 /// Holds the client that sent a connection's latest request.
 #[derive(Debug)]
@@ -90,7 +96,7 @@ impl Clients {
         }
         let [client_id, user, software] = names.map(str::to_owned);
         let identity = Identity { client_id, user, host: slot.host, protocol, software };
-        let client = Arc::new(Client { identity, registry: Arc::clone(self) });
+        let client = Arc::new(Client { identity, registry: Arc::clone(self), acks: 0.into() });
         let mut connected = self.connected.lock();
         if connected.len() == connected.capacity() {
             connected.retain(|it| it.strong_count() > 0);
@@ -109,7 +115,7 @@ impl Clients {
             let [client_id, user, software] = <[String; 3]>::default();
             let host = from.ip().to_canonical();
             let identity = Identity { client_id, user, host, protocol, software };
-            Client { identity, registry: Arc::clone(&registry) }
+            Client { identity, registry: Arc::clone(&registry), acks: 0.into() }
                 .record_rejection(Reason::TLS_FAILED, cause);
         }));
     }
@@ -121,9 +127,12 @@ impl Clients {
 
     pub(crate) fn list(&self) -> Vec<v1::ConnectedClient> {
         let mut all: BTreeMap<Identity, v1::ConnectedClient> = BTreeMap::new();
-        let connected = self.connected.lock().clone();
-        for client in connected.iter().filter_map(Weak::upgrade) {
-            all.entry(client.identity.clone()).or_default().connections += 1;
+        let mut connected = Vec::from_iter(self.connected.lock().iter().filter_map(Weak::upgrade));
+        connected.sort_by_cached_key(|client| client.acks.load(Relaxed));
+        for client in connected {
+            let listed = all.entry(client.identity.clone()).or_default();
+            listed.connections += 1;
+            ACKS[client.acks.load(Relaxed)].clone_into(&mut listed.acks);
         }
         for (identity, rejection) in self.rejections.lock().recent(crate::now_ms()) {
             all.entry(identity.clone()).or_default().rejections.push(rejection);
@@ -145,6 +154,15 @@ impl Clients {
 }
 
 impl Client {
+    pub(crate) fn record_acks(&self, acks: v1::Acks) {
+        let index = match acks {
+            v1::Acks::Unspecified | v1::Acks::All => 1,
+            v1::Acks::Leader => 2,
+            v1::Acks::None => 3,
+        };
+        self.acks.fetch_max(index, Relaxed);
+    }
+
     /// Records an error, unless clients routinely recover from it.
     pub fn record_error(&self, error: &ApiError) {
         // On the other ports, this error's message reaches the application, and may quote its data.

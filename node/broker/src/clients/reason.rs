@@ -58,6 +58,7 @@ impl Reason {
             }
             R::TopicReadOnly => "Write to the mirror's source, or promote the mirror.",
             R::UnknownTopic => "Create the topic, or correct its name in the client.",
+            R::ConsentRequired => "Make the change with the `ottla` command, or the console.",
             R::GroupFull => "Split the group.",
             R::FeatureLevelTooLow => "Run `ottla cluster features --upgrade`.",
             R::NotEnoughReplicas | R::DiskFull => "See `ottla cluster health`.",

@@ -11,8 +11,10 @@ use bytes::Bytes;
 use ottla_access::Operation::Read;
 use ottla_commitlog::AbortedTxn;
 use ottla_filter::Filter;
+use ottla_metadata::image::Image;
 use ottla_proto::ApiError;
 use ottla_proto::v1::{self, ErrorReason, fetch_response::Payload};
+use ottla_proto::{LeaderEpoch, PartitionId};
 use ottla_replication::{Fetched, Isolation};
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +28,8 @@ pub struct Selection {
     format: Format,
     filter: Option<Arc<Filter>>,
     max_decoded_bytes: usize,
+    /// The leader epoch in which the client reached its offset.
+    epoch: Option<LeaderEpoch>,
 }
 
 impl Selection {
@@ -34,7 +38,14 @@ impl Selection {
             format,
             filter: filter.map(Filter::parse).transpose()?.map(Arc::new),
             max_decoded_bytes: usize::MAX,
+            epoch: None,
         })
+    }
+
+    /// Makes a read fail if offsets before its own were reused after this leader epoch.
+    #[must_use]
+    pub fn continuing(self, epoch: Option<u32>) -> Self {
+        Self { epoch: epoch.map(LeaderEpoch), ..self }
     }
 
     /// Limits the size of decoded records, unless `bytes` is 0.
@@ -100,6 +111,7 @@ impl Consumer {
             let result = read_as(broker, context, params, selection, max_records, None).await?;
             if result.response.next_offset != params.offset {
                 params.offset = result.response.next_offset;
+                selection.epoch = Some(LeaderEpoch(result.response.leader_epoch));
                 return Ok(result);
             }
         }
@@ -165,6 +177,26 @@ async fn read_as(
     Ok(result)
 }
 
+/// After a lost tail, a client that continues at its offset would skip the new records before it.
+fn check_not_reused(
+    image: &Image,
+    params: &FetchParams,
+    epoch: LeaderEpoch,
+) -> Result<(), ApiError> {
+    let FetchParams { topic, partition, offset, .. } = params;
+    let id = image.topic_ids.get(topic).map(|&topic| PartitionId { topic, index: *partition });
+    let Some(from) =
+        id.and_then(|id| image.losses.reused_after(id, epoch)).filter(|it| it < offset)
+    else {
+        return Ok(());
+    };
+    let message = format!(
+        "{topic}-{partition} has lost its records from offset {from} on, and new records reuse \
+         those offsets: continue at {from} instead of {offset}"
+    );
+    Err(ApiError::new(v1::ErrorReason::OffsetOutOfRange, message).with("reused_from", from))
+}
+
 /// Reads a response. Also returns the size of the stored batches.
 async fn read_once(
     broker: &Broker,
@@ -174,7 +206,16 @@ async fn read_once(
     max_records: u64,
     deadline: Option<Instant>,
 ) -> Result<(FetchResult, usize), ApiError> {
-    let (fetched, memory) = fetch(broker, context, params, deadline).await?;
+    let read = fetch(broker, context, params, deadline).await;
+    let log_start = match &read {
+        Ok((fetched, _)) => Some(fetched.log_start),
+        Err(error) => (error.reason == v1::ErrorReason::OffsetOutOfRange).then_some(0),
+    };
+    if let Some(epoch) = selection.epoch.filter(|_| log_start.is_some_and(|it| it < params.offset))
+    {
+        check_not_reused(&broker.metadata.image(), params, epoch)?;
+    }
+    let (fetched, memory) = read?;
     let (reservation, charge) = memory.unzip();
     let Fetched { mut batches, aborted, .. } = fetched;
     let (stored, mut skipped) = (batches.len(), None);

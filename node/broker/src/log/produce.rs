@@ -75,15 +75,16 @@ impl Produce {
             trace_parent,
             ..
         } = self.request;
-        let (acks, is_awaited) = match v1::Acks::try_from(acks) {
-            Ok(v1::Acks::Unspecified | v1::Acks::All) => (Acks::All, true),
-            Ok(v1::Acks::Leader) => (Acks::Leader, true),
-            Ok(v1::Acks::None) => (Acks::Leader, false),
-            Err(_) => {
-                let message = format!("unknown acks {acks}; expected none, leader or all");
-                return Err(ApiError::new(ErrorReason::InvalidAcks, message));
-            }
-        };
+        let (acks, is_awaited) =
+            match v1::Acks::try_from(acks).inspect(|it| context.record_acks(*it)) {
+                Ok(v1::Acks::Unspecified | v1::Acks::All) => (Acks::All, true),
+                Ok(v1::Acks::Leader) => (Acks::Leader, true),
+                Ok(v1::Acks::None) => (Acks::Leader, false),
+                Err(_) => {
+                    let message = format!("unknown acks {acks}; expected none, leader or all");
+                    return Err(ApiError::new(ErrorReason::InvalidAcks, message));
+                }
+            };
         // Nodes write the audit log wherever its leader is.
         if !(topic == AUDIT_TOPIC && context.principal.is_node()) {
             check_not_internal(&topic)?;

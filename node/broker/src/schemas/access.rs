@@ -5,7 +5,6 @@ use crate::RequestContext;
 use crate::auth::Permission;
 use ottla_access::{Operation, Resource};
 use ottla_metadata::image::Image;
-use ottla_metadata::records::SchemaValidation;
 use ottla_proto::ApiError;
 use ottla_schemas::registry::{Caller, Right};
 use parking_lot::Mutex;
@@ -47,10 +46,7 @@ impl RegistryCaller {
     fn is_validating(&self, subject: &str) -> bool {
         let topic =
             ottla_schemas::subject_topic(subject).and_then(|it| self.image.topic_by_name(it));
-        topic.is_some_and(|topic| match subject.ends_with("-key") {
-            true => topic.config.schema_key_validation != SchemaValidation::None,
-            false => topic.config.schema_value_validation != SchemaValidation::None,
-        })
+        topic.is_some_and(|topic| topic.config.validates_subject(subject))
     }
 
     fn allows(&self, permission: &Permission<'_>) -> bool {

@@ -11,7 +11,7 @@ use futures::future::try_join_all;
 use ottla_access::Operation::{self as Acl, Read};
 use ottla_access::Resource;
 use ottla_coordinator::share::{
-    Alter, Cancel, Delete, Describe, ShareCoordinator, Subscribe, Unsubscribe,
+    Alter, Cancel, DELETED, Delete, Describe, ShareCoordinator, Subscribe, Unsubscribe,
 };
 use ottla_coordinator::{Coordinator as _, Request};
 use ottla_metadata::controller::check_topic_name;
@@ -167,7 +167,18 @@ pub(super) async fn check_change(
     let options = change.options.clone().unwrap_or_default();
     let dead_letters = options.dead_letter_topic.as_deref().filter(|topic| !topic.is_empty());
     dead_letters.map_or(Ok(()), check_topic_name)?;
-    let before = describe_or_default(call, &change.group).await?;
+    let chooses_start = options.begins_at_end.is_some() || options.begin_within_ms() > 0;
+    let before = match send(call, &change.group, Describe).await {
+        Err(error) if error.metadata.contains_key(DELETED) && !chooses_start => {
+            let consequence =
+                format!("queue `{}` was deleted, and its finished jobs run again", change.group);
+            let remedy = "To choose, first set its start: `ottla queue set` with `--begin start` or \
+                          `--begin end`, or the option `begins_at_end`";
+            return Err(ApiError::needs_consent(&consequence, remedy));
+        }
+        Err(error) if error.reason == R::UnknownGroup => Default::default(),
+        found => found?,
+    };
     if let Some(topic) = dead_letters {
         authorize_dead_letters(call, &before, topic).await?;
     }

@@ -10,7 +10,7 @@ use ottla_coordinator::share::{
     DeadLetterOutcome as Outcome, DeadLetterWrite, DeadLetters, Letter,
 };
 use ottla_metadata::controller::{check_topic_name, inherit_redundancy};
-use ottla_metadata::records::{FeatureLevel, TopicConfig};
+use ottla_metadata::records::FeatureLevel;
 use ottla_proto::headers::{disable_control, failure, is_failure_history};
 use ottla_proto::v1::{self, ErrorReason as R};
 use ottla_proto::{ApiError, MAX_BATCH_BYTES, STANDARD_BATCH_BYTES};
@@ -95,7 +95,8 @@ impl JobRecords {
             let image = metadata.image();
             if let Some(source) = image.topics.get(&write.partition.topic) {
                 inherit_redundancy(&image, source, &mut request);
-                let retention_ms = retention_ms(&source.config, write.keep_ms);
+                let retention_ms = DeadLetters::retention_ms(&source.config, write.keep_ms);
+                let retention_ms = i64::try_from(retention_ms).unwrap_or(-1);
                 request.configs.insert("retention.ms".to_owned(), retention_ms.to_string());
             }
             request
@@ -170,16 +171,6 @@ impl JobRecords {
             }
             (Err(error), _) => Err(error),
         }
-    }
-}
-
-/// A dead letter lasts as long as its job could have: in the queue, or in its topic.
-fn retention_ms(source: &TopicConfig, keep_ms: u64) -> i64 {
-    match i64::try_from(keep_ms) {
-        Ok(keep_ms) if source.cleanup_policy.deletes() && source.retention_ms >= 0 => {
-            source.retention_ms.max(keep_ms)
-        }
-        _ => -1,
     }
 }
 

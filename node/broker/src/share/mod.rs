@@ -11,6 +11,7 @@ mod job;
 mod leases;
 mod members;
 mod offsets;
+mod ordered;
 mod recent;
 mod records;
 mod redrive;
@@ -34,6 +35,7 @@ pub use routing::{PushCheck, PushTarget, PushTargets};
 pub use worker::{Leases, Settled, Worker};
 
 pub(crate) use admin::{backlog, send};
+pub(crate) use ordered::busy_ordered_queues;
 pub(crate) use records::JobRecords;
 
 use crate::forward::Router;

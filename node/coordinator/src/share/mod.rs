@@ -21,4 +21,5 @@ pub use coordinator::ShareCoordinator;
 pub use jobs::{DeadLetterOutcome, DeadLetterWrite, JobLog, Read, ReadFrom, WorkerUsers};
 pub use notices::{BlockedTopics, Notice, Notices};
 pub use requests::*;
+pub use shard::DELETED;
 pub use wire::read_verdict;

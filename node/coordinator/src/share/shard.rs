@@ -7,6 +7,7 @@
 //! that is polled only between batches could hold a lock that a batch waits for.
 
 mod dead_letters;
+mod deletions;
 mod fetch;
 mod follow_up;
 mod handlers;
@@ -26,6 +27,7 @@ use crate::fence::Fence;
 use crate::group::consumer::{GroupId, MemberId};
 use crate::records::UnreadableRecord;
 use crate::runtime::{LeaderLog, Mailbox, Reload, Shard, WriteBatch};
+pub use deletions::DELETED;
 use fetch::PendingFetch;
 use futures::future::OptionFuture;
 use linger::Linger;
@@ -84,6 +86,8 @@ pub(super) struct ShareShard {
     clock: Clock,
     sessions: Interval,
     groups: BTreeMap<GroupId, Entry<PendingFetch>>,
+    /// When the groups that workers must not re-create were deleted.
+    deletions: BTreeMap<GroupId, Millis>,
     /// When leases expire and jobs are due, by time and by queue.
     times: BTreeSet<(Millis, QueueId)>,
     timed: BTreeMap<QueueId, Millis>,
@@ -138,7 +142,7 @@ impl Shard for ShareShard {
 
     fn start(
         context: &Context,
-        state: State,
+        mut state: State,
         partition: &LeaderLog,
         _: Offset,
         batch: &mut WriteBatch,
@@ -149,6 +153,7 @@ impl Shard for ShareShard {
         let mut images = context.images.clone();
         images.mark_changed();
         let (report_undelivered, undelivered) = mpsc::unbounded_channel();
+        let deletions = std::mem::take(&mut state.deletions);
         let groups = state.resume(clock.now());
         let mut shard = Self {
             partition: partition.id,
@@ -160,6 +165,7 @@ impl Shard for ShareShard {
             sessions,
             active: groups.keys().cloned().collect(),
             groups,
+            deletions,
             times: BTreeSet::new(),
             timed: BTreeMap::new(),
             unwritten: BTreeSet::new(),
@@ -232,6 +238,7 @@ impl Shard for ShareShard {
         }
         self.tick();
         mailbox.execute(self, batch);
+        self.forget_deletions_of_existing(batch);
         let departing: Vec<(GroupId, MemberId)> = self.deliver(batch);
         self.follow_up(batch);
         // Last, so that the group has read ahead for them.

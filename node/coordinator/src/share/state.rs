@@ -33,6 +33,7 @@ pub(crate) struct State {
     /// The newest record of each key, except for those of queues.
     settings: BTreeMap<(GroupId, Setting), ShareRecord>,
     queues: BTreeMap<(GroupId, PartitionId), Remembered>,
+    pub(crate) deletions: BTreeMap<GroupId, Millis>,
 }
 
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,6 +52,14 @@ impl State {
                 return self.queues.entry((group, id)).or_default().apply(change);
             }
             ShareRecord::Forgotten(id) => return drop(self.queues.remove(&(group, id))),
+            ShareRecord::Deletion(Some(at)) => {
+                self.deletions.insert(group, at);
+                return;
+            }
+            ShareRecord::Deletion(None) => {
+                self.deletions.remove(&group);
+                return;
+            }
             ShareRecord::Options(ref value) => (Setting::Options, value.is_some()),
             ShareRecord::Topic(ref name, value) => (Setting::Topic(name.clone()), value.is_some()),
             ShareRecord::Bindings(ref name, ref value) => {
@@ -196,7 +205,7 @@ impl<T> Entry<T> {
                 self.bindings.insert(name.clone(), Bound { topic, bindings, filters, compiled });
             }
             ShareRecord::Bindings(name, None) => _ = self.bindings.remove(name),
-            ShareRecord::Queue(..) | ShareRecord::Forgotten(_) => {}
+            ShareRecord::Queue(..) | ShareRecord::Forgotten(_) | ShareRecord::Deletion(_) => {}
         }
         if matches!(record, ShareRecord::Options(_) | ShareRecord::Push(_)) {
             let options =

@@ -131,6 +131,10 @@ impl Coordinator for ShareCoordinator {
                 let count = Count(partitions(request.count).map_err(malformed)?);
                 Some(Answer::Described(count.execute(self, id, deadline).await?))
             }
+            Kind::ListOrdered(list) => {
+                let groups = list.execute(self, id, deadline).await?;
+                Some(Answer::Groups(wire::ShareGroups { groups }))
+            }
             Kind::Redrive(job) => {
                 Some(Answer::NextSequence(job.execute(self, id, deadline).await?))
             }
@@ -346,6 +350,16 @@ impl Request for Count {
     }
 
     answered_by!(Some(Answer::Described(group)) => Ok(group));
+}
+
+impl Request for wire::ShareListOrdered {
+    executed_by!(ShareCoordinator::execute(Shard::list_ordered) -> Vec<v1::DescribeShareGroupResponse>);
+
+    fn encode(self, id: &str, _: Instant) -> wire::ShareRequest {
+        request(id, Kind::ListOrdered(self))
+    }
+
+    answered_by!(Some(Answer::Groups(list)) => Ok(list.groups));
 }
 
 impl Request for wire::ShareClaim {

@@ -134,7 +134,8 @@ fn start(first: v1::ConsumeRequest) -> Result<Consume, ApiError> {
         from: read_from(start.allow_follower),
         isolation: isolation(start.isolation)?,
     };
-    Ok(Consume(params, Selection::new(Format::of(start.format)?, start.filter.as_ref())?))
+    let selection = Selection::new(Format::of(start.format)?, start.filter.as_ref())?;
+    Ok(Consume(params, selection.continuing(start.last_leader_epoch)))
 }
 
 fn response(fetched: v1::FetchResponse) -> v1::ConsumeResponse {

@@ -133,6 +133,7 @@ fn fetch(request: v1::FetchRequest, deadline: Instant) -> Result<Fetch, ApiError
         isolation: isolation(request.isolation)?,
     };
     let selection = Selection::new(Format::of(request.format)?, request.filter.as_ref())?;
+    let selection = selection.continuing(request.last_leader_epoch);
     Ok(Fetch(params, selection.with_max_decoded_bytes(request.max_decoded_bytes)))
 }
 

@@ -108,6 +108,7 @@ fn expectation(reason: R) -> (&'static str, Handling) {
         R::InvalidPartitions
         | R::InvalidReplicationFactor
         | R::InvalidReplicaAssignment
+        | R::ConsentRequired
         | R::InvalidConfig
         | R::TopicAlreadyExists
         | R::UserAlreadyExists

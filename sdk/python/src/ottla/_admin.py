@@ -116,10 +116,14 @@ class Admin:
             wire.AlterTopicConfigResponse,
         )
 
-    async def create_partitions(self, topic: str, total: int) -> None:
-        """Adds partitions. New records of existing keys may then go to another partition."""
+    async def create_partitions(self, topic: str, total: int, *, consent: bool = False) -> None:
+        """Adds partitions. New records of existing keys may then go to another partition.
+
+        That needs `consent` if the topic is compacted and has records, or if an ordered queue has
+        unfinished jobs in it.
+        """
         await self._change_topic(
-            wire.CreatePartitionsRequest(name=topic, partitions=total),
+            wire.CreatePartitionsRequest(name=topic, partitions=total, consent=consent),
             wire.CreatePartitionsResponse,
         )
 

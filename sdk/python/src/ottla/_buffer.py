@@ -38,6 +38,8 @@ class Cursor:
 
     partition: Partition
     committed: int = -1
+    # Of the last fetch. With it, a node detects that offsets were reused after a loss.
+    leader_epoch: int | None = None
     progress: Progress = field(default_factory=Progress)
     chunks: set["Chunk"] = field(default_factory=set)
     chunk_freed: asyncio.Event = field(default_factory=asyncio.Event)

@@ -59,7 +59,7 @@ class Fetcher:
 
     async def run(self, cursor: Cursor) -> None:
         """Fetches from the first unprocessed record on. Fails once a retry would not help."""
-        offset, is_behind = cursor.progress.processed, False
+        offset, is_behind, cursor.leader_epoch = cursor.progress.processed, False, None
         pauses, failed_at, failing_since = backoff(), 0.0, 0.0
         while True:
             while len(cursor.chunks) >= CHUNKS_PER_PARTITION:
@@ -119,13 +119,14 @@ class Fetcher:
             max_decoded_bytes=limit,
             max_wait_ms=round(wait * 1000),
             isolation=self._isolation,
+            last_leader_epoch=cursor.leader_epoch,
         )
         try:
             deadline = monotonic() + wait + cluster.timeout
             response, size = await cluster.send_routed(
                 address, request, SizedFetch, route, deadline
             )
-            pause = response.throttle_ms / 1000
+            pause, cursor.leader_epoch = response.throttle_ms / 1000, response.leader_epoch
             if response.next_offset <= offset:
                 return offset, False, pause
             offset, records = response.next_offset, response.records.records

@@ -7,6 +7,7 @@ import type { Cursor } from "./cursor.js";
 // Each tag is the field number times 8, plus the wire type.
 const FETCH_RESPONSE = {
   highWatermark: 0x10,
+  leaderEpoch: 0x20,
   nextOffset: 0x28,
   records: 0x32,
   throttleMs: 0x40,
@@ -29,6 +30,7 @@ export class Chunk {
   /** The offset up to which the partition can be read. */
   readonly endOffset: bigint;
   readonly throttleMs: number = 0;
+  readonly leaderEpoch: number = 0;
   readonly #records: BinaryReader;
   #lastPosition = 0;
 
@@ -46,6 +48,7 @@ export class Chunk {
       else if (tag === FETCH_RESPONSE.highWatermark) highWatermark = BigInt(reader.uint64());
       else if (tag === FETCH_RESPONSE.lastStableOffset) lastStableOffset = BigInt(reader.uint64());
       else if (tag === FETCH_RESPONSE.records) records = reader.bytes();
+      else if (tag === FETCH_RESPONSE.leaderEpoch) this.leaderEpoch = reader.uint32();
       else if (tag === FETCH_RESPONSE.throttleMs) this.throttleMs = reader.uint32();
       else reader.skip(tag & 7);
     }

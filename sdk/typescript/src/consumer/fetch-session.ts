@@ -22,6 +22,8 @@ export class FetchSession {
   readonly #phaseMs = SLOT_MS * Math.floor(Math.random() * SLOTS);
   #isBehind = false;
   #failedAt = 0;
+  /** With it, a node detects that offsets were reused after a loss. */
+  #leaderEpoch: number | undefined;
 
   constructor(
     private readonly cluster: Cluster,
@@ -59,6 +61,7 @@ export class FetchSession {
         maxBytes,
         maxDecodedBytes: maxBytes,
         maxWaitMs: waitMs,
+        lastLeaderEpoch: this.#leaderEpoch,
       }),
       decode: (response: Buffer) => new Chunk(cursor, response),
     };
@@ -71,6 +74,7 @@ export class FetchSession {
         signal,
       });
       checkSignal(signal);
+      this.#leaderEpoch = chunk.leaderEpoch;
       const hasAdvanced = chunk.nextOffset > offset;
       this.#isBehind = hasAdvanced && chunk.nextOffset < chunk.endOffset;
       if (hasAdvanced) this.buffer.add(chunk);

@@ -26,9 +26,14 @@ pub(in crate::core) fn plan(
     at: &Location,
     new: Option<&Queue>,
 ) -> Result<()> {
-    let (found, none) = (state.queues.get(name), Description::default());
+    let previous = new.and_then(|it| state.queues.get_key_value(it.renamed_from.as_ref()?));
+    let (found, none) =
+        (previous.map(|it| it.1).or(state.queues.get(name)), Description::default());
     let (old, mut change) =
         (found.unwrap_or(&none), Change::new("queue", name, at, found.is_some(), new.is_some()));
+    if let Some((from, queue)) = previous {
+        rename(&mut change, from, queue, state.queues.get(name))?;
+    }
     let (mut before, after) = (
         filters_by_topic(old),
         new.map(|it| declared_filters(it, name, topics)).transpose()?.unwrap_or_default(),
@@ -60,6 +65,10 @@ pub(in crate::core) fn plan(
             (Some(filters), None) if is_unfiltered(filters) => {
                 plan.warn_of_drift(&change.error(format_args!("the cluster's queue also has the topic {topic}: add that to `topics` or `remove_topics`"
                 )));
+            }
+            (old, Some(filters)) if old.is_none() && !new.options.begins_at_end() => {
+                change.new_topics.push(topic.to_owned());
+                bind(&mut change, topic, None, filters);
             }
             (old, new) => {
                 bind(&mut change, topic, old.map(Vec::as_slice), new.map_or(&[], Vec::as_slice))
@@ -128,8 +137,35 @@ fn jobs(queue: &Description, topic: Option<&str>) -> String {
     format!("up to {count} unfinished jobs{rest}")
 }
 
-/// Deletes the queue, or one of its topics.
-fn discard(change: &mut Change, queue: &Description, topic: Option<&str>) -> Result<()> {
+fn rename(
+    change: &mut Change,
+    from: &str,
+    queue: &Description,
+    target: Option<&Description>,
+) -> Result<()> {
+    [queue].into_iter().chain(target).try_for_each(|it| check_no_workers(change, it))?;
+    let name = change.name.clone();
+    change.field("name", Some(from.to_owned()), Some(name.clone()));
+    // Also after an interrupted rename.
+    change.impacts.extend(target.map(|it| {
+        format!(
+            "the queue exists already, and the progress of {from} replaces its {}",
+            jobs(it, None)
+        )
+    }));
+    let letters = queue.group.as_ref().map_or(0, |it| it.dead_letters);
+    change.impacts.extend((letters > 0).then(|| {
+        format!("up to {letters} dead letters can be redriven only before the queue is renamed")
+    }));
+    for (operation, group) in [(Read, from), (Delete, from), (Read, &name)] {
+        change.require(operation, Group, group);
+    }
+    queue.partitions.iter().for_each(|it| change.require(Read, Topic, &it.topic));
+    change.steps.push((Phase::Queues, Step::RenameQueue(from.to_owned())));
+    Ok(())
+}
+
+fn check_no_workers(change: &Change, queue: &Description) -> Result<()> {
     if !queue.workers.is_empty() {
         return Err(change.error(if queue.push.is_some() {
             "first remove its push, in a separate run"
@@ -137,6 +173,12 @@ fn discard(change: &mut Change, queue: &Description, topic: Option<&str>) -> Res
             "first stop its workers"
         }));
     }
+    Ok(())
+}
+
+/// Deletes the queue, or one of its topics.
+fn discard(change: &mut Change, queue: &Description, topic: Option<&str>) -> Result<()> {
+    check_no_workers(change, queue)?;
     change.field("topic", topic.map(str::to_owned), None);
     change.impacts.push(format!("deletes {}", jobs(queue, topic)));
     change.require(Delete, Group, &change.name.clone());
@@ -186,8 +228,9 @@ fn set_options(
             (!topics.contains(dead_letters)).then(|| (Topic, dead_letters.to_owned(), Create)),
         );
     }
-    // A node discards a queue that has neither topics nor options, so one option is always set.
-    let set = v1::ShareGroupOptions { ordered: after.ordered, ..new.options.clone() };
+    // A node discards a queue that has neither topics nor options, so one option is always set. This
+    // one also confirms the start of a queue that was deleted, which the plan has counted.
+    let set = v1::ShareGroupOptions { begins_at_end: after.begins_at_end, ..new.options.clone() };
     change.steps.push((Phase::Queues, Step::SetQueue(set)));
     Ok(())
 }
@@ -208,6 +251,9 @@ fn bind(change: &mut Change, topic: &str, old: Option<&[RecordFilter]>, new: &[R
         change.field("topic", None, Some(topic.to_owned()));
         change.steps.push((Phase::Queues, Step::Subscribe(topic.to_owned())));
     } else if removed.len() + added.len() > 0 {
+        change.impacts.extend((!removed.is_empty() && !is_unfiltered(new)).then(|| {
+            format!("new records of {topic} that only the old bindings match are skipped for good")
+        }));
         removed.into_iter().for_each(|it| change.field("binding", Some(it), None));
         added.into_iter().for_each(|it| change.field("binding", None, Some(it)));
         change.steps.push((Phase::Queues, Step::Bind(topic.to_owned(), new.to_vec())));

@@ -20,11 +20,16 @@ pub(crate) struct Queue {
     pub(super) topics: Option<BTreeMap<String, (Location, Vec<RecordFilter>)>>,
     pub(super) removed_topics: Vec<String>,
     pub(crate) push: Option<Push>,
+    pub(crate) renamed_from: Option<String>,
 }
 
 pub(in crate::core) fn parse(node: &Node, read: Reader<'_>) -> Result<Queue> {
     node.check_keys(
-        &[&["topics", "bindings", "remove_topics", "push", "absent"], options::KEYS].concat(),
+        &[
+            &["topics", "bindings", "remove_topics", "renamed_from", "push", "absent"],
+            options::KEYS,
+        ]
+        .concat(),
     )?;
     let mut topics = BTreeMap::new();
     for binding in node.list("bindings") {
@@ -64,6 +69,7 @@ pub(in crate::core) fn parse(node: &Node, read: Reader<'_>) -> Result<Queue> {
         options: options::parse(node)?,
         removed_topics: removed.collect::<Result<_>>()?,
         topics: node.get("topics").or(node.get("bindings")).map(|_| topics),
+        renamed_from: node.optional("renamed_from", Node::text)?,
         push: node.optional("push", |it| Push::parse(it, read))?,
     })
 }

@@ -17,6 +17,14 @@ fn require(change: &mut Change, operation: Operation) {
     change.require(operation, ResourceKind::Topic, subject_topic(&subject).unwrap_or(&subject));
 }
 
+/// Whether a topic checks its records against the subject. Schemas are changed before topics.
+fn is_validating(state: &State, subject: &str) -> bool {
+    let topic = subject_topic(subject).and_then(|it| state.topics.get(it));
+    let config =
+        topic.and_then(|it| state.in_force(&it.configs.clone().into_iter().collect()).ok());
+    config.is_some_and(|it| it.validates_subject(subject))
+}
+
 fn add_request(change: &mut Change, operation: Operation, (method, path, body): Request) {
     require(change, operation);
     change.steps.push((Phase::Schemas, Step::CallRegistry(method, path, body)));
@@ -77,6 +85,9 @@ pub(in crate::core) fn plan(
             Ok(it) if it.request.is_some() => {
                 let previous = added.insert(name, it.stored.clone());
                 add_version(&mut change, previous.as_ref().or(latest), it);
+                if is_validating(state, name) {
+                    require(&mut change, Operation::AlterConfigs);
+                }
             }
             Ok(it)
                 if added.contains_key(name)

@@ -86,7 +86,6 @@ pub(crate) fn compare_shapes(
             ),
         ),
         ("each new replica copies up to", all_if(new.factor > old.factor)),
-        ("fewer copies remain of", all_if(new.factor < old.factor)),
     ];
     Ok((fields, impacts.into_iter().filter_map(|(text, extent)| Some((text, extent?))).collect()))
 }

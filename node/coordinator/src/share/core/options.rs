@@ -1,6 +1,7 @@
 //! How a share group treats its jobs.
 
 use super::Millis;
+use ottla_metadata::records::TopicConfig;
 use ottla_proto::redrive::dead_letter_topic;
 use ottla_proto::v1;
 use std::ops::RangeInclusive;
@@ -80,6 +81,13 @@ pub enum DeadLetters {
 }
 
 impl DeadLetters {
+    /// A dead letter lasts as long as its job could have: in the queue, or in its topic.
+    #[must_use]
+    pub fn retention_ms(source: &TopicConfig, keep_ms: u64) -> u64 {
+        let by_topic = u64::try_from(source.retention_ms).ok();
+        by_topic.filter(|_| source.cleanup_policy.deletes()).unwrap_or(u64::MAX).max(keep_ms)
+    }
+
     /// The topic for dead letters of this one.
     #[must_use]
     pub fn topic(&self, of: &str) -> Option<String> {

@@ -32,6 +32,8 @@ pub enum ShareRecord {
     Push(Option<Box<wire::SharePushValue>>),
     /// Who set its length limit.
     LimitSetBy(Option<wire::ShareUser>),
+    /// When it was deleted; `None`: it exists again, or the deletion is forgotten.
+    Deletion(Option<Millis>),
     /// How far it is in a partition.
     Queue(PartitionId, Change),
     /// It has nothing to do with the partition any more. Each of its blocks is taken back as well.
@@ -196,6 +198,10 @@ impl Record {
             ShareRecord::LimitSetBy(user) => {
                 (Of::LimitOf(wire::ShareOptionsKey {}), encode(user.as_ref()))
             }
+            ShareRecord::Deletion(at) => {
+                let value = at.map(|deleted_at_ms| wire::ShareDeletionValue { deleted_at_ms });
+                (Of::DeletionOf(wire::ShareOptionsKey {}), encode(value.as_ref()))
+            }
             ShareRecord::Topic(name, subscription) => {
                 let value = subscription.map(|Subscription { topic, partitions }| {
                     wire::ShareTopicValue { topic_id: topic.to_wire().into(), partitions }
@@ -236,6 +242,9 @@ impl Record {
             Of::BindingsOf(name) => ShareRecord::Bindings(name, decode(value)?),
             Of::PushOf(_) => ShareRecord::Push(decode(value)?),
             Of::LimitOf(_) => ShareRecord::LimitSetBy(decode(value)?),
+            Of::DeletionOf(_) => ShareRecord::Deletion(
+                decode::<wire::ShareDeletionValue>(value)?.map(|it| it.deleted_at_ms),
+            ),
             Of::TopicOf(name) => {
                 ShareRecord::Topic(name, value.map(read_subscription).transpose()?)
             }

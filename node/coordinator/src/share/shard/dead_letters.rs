@@ -7,10 +7,13 @@ use crate::runtime::WriteBatch;
 use crate::share::core::{DeadLetters, LetterRef, RedriveError, read_job};
 use crate::share::jobs::{DeadLetterOutcome, DeadLetterWrite};
 use crate::share::requests::read_partition;
+use ottla_commitlog::Held;
+use ottla_proto::PartitionId;
 use ottla_proto::headers::NO_TOPIC;
 use ottla_proto::internal::v1::ShareRedrive;
 use ottla_proto::v1::ErrorReason as R;
 use ottla_proto::{ApiError, RequestId};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -46,6 +49,29 @@ impl ShareShard {
         let next = queue.next_redrive(letter.partition);
         entry.write_changes(batch, id, partition, image.feature_level);
         Ok(next)
+    }
+
+    /// The dead letters in topics that would otherwise get only the cluster's default retention.
+    pub(super) fn needed_dead_letters(&self) -> Vec<(PartitionId, Held)> {
+        let (image, mut needed) = (self.image(), Vec::new());
+        for entry in self.groups.values() {
+            let options = entry.group.options();
+            let sources = BTreeSet::from_iter(entry.group.queues().map(|(id, _)| id.topic));
+            for source in sources.iter().filter_map(|id| image.topics.get(id)) {
+                let to = options.dead_letters.topic(&source.name);
+                let Some(topic) = to.and_then(|name| image.topic_by_name(&name)) else { continue };
+                let own = topic.config.options();
+                if own.retention_ms.is_none()
+                    && own.retention_bytes.is_none()
+                    && !topic.config.cleanup_policy.compacts()
+                {
+                    let held =
+                        Held::new(0, DeadLetters::retention_ms(&source.config, options.keep_ms));
+                    needed.extend(image.partitions_of(topic.id).map(|(id, _)| (id, held.clone())));
+                }
+            }
+        }
+        needed
     }
 
     /// Starts writing the dead letters of a queue, unless a write is in flight.

@@ -10,8 +10,9 @@ use crate::share::requests::{Alter, Cancel, Delete, Describe, Join, Leave, Subsc
 use crate::share::state::Entry;
 use ottla_commitlog::Held;
 use ottla_metadata::records::FeatureLevel;
+use ottla_proto::internal::v1::ShareListOrdered;
 use ottla_proto::v1::{DescribeShareGroupResponse, ErrorReason as R};
-use ottla_proto::{ApiError, Offset, PartitionId};
+use ottla_proto::{ApiError, Offset, PartitionId, TopicId};
 use std::sync::Arc;
 
 /// The users that a group remembers as its workers.
@@ -25,6 +26,7 @@ type Result<T> = std::result::Result<T, ApiError>;
 
 impl ShareShard {
     pub(crate) fn join(&mut self, _: &mut WriteBatch, id: &GroupId, join: Join) -> Result<u32> {
+        self.check_not_deleted(id)?;
         let Entry { group, users, idle_since, .. } = self.groups.entry(id.clone()).or_default();
         *idle_since = None;
         if users.len() >= MAX_USERS && !users.contains_key(&join.member.user) {
@@ -121,7 +123,7 @@ impl ShareShard {
         self.check_fence(id, None, delete.fencing_token)?;
         self.groups.get(id).ok_or_else(|| unknown_group(id))?;
         self.check_no_workers(id)?;
-        self.remove_group(batch, id);
+        self.delete_group(batch, id);
         Ok(())
     }
 
@@ -131,6 +133,7 @@ impl ShareShard {
         id: &GroupId,
         _: Describe,
     ) -> Result<DescribeShareGroupResponse> {
+        self.check_not_deleted(id)?;
         let entry = self.groups.get(id).ok_or_else(|| unknown_group(id))?;
         Ok(entry.describe(
             id,
@@ -148,6 +151,20 @@ impl ShareShard {
                 entry.describe(id, &image, problems.get(id).cloned(), self.clock.now())
             })
             .collect()
+    }
+
+    pub(crate) fn list_ordered(
+        &mut self,
+        _: &mut WriteBatch,
+        _: &GroupId,
+        request: ShareListOrdered,
+    ) -> Result<Vec<DescribeShareGroupResponse>> {
+        let (image, topic) = (self.image(), TopicId::from_wire(&request.topic_id));
+        let ordered = self.groups.iter().filter(|(_, Entry { group, .. })| {
+            group.options().queue.is_ordered
+                && group.queues().any(|(id, _)| Some(id.topic) == topic)
+        });
+        Ok(ordered.map(|(id, entry)| entry.describe(id, &image, None, self.clock.now())).collect())
     }
 
     /// Returns the index of the shard's partition, and the records that its groups need.
@@ -173,6 +190,9 @@ impl ShareShard {
             for (id, held) in letters.chain([(id, held)]) {
                 needed.entry(id).and_modify(|other| *other = other.and(&held)).or_insert(held);
             }
+        }
+        for (id, held) in self.needed_dead_letters() {
+            needed.entry(id).and_modify(|other| *other = other.and(&held)).or_insert(held);
         }
         (self.partition.index, needed)
     }

@@ -119,7 +119,7 @@ impl ShareShard {
         }
         for id in idle {
             tracing::info!(group = %id, "deleting an idle queue");
-            self.remove_group(batch, &id);
+            self.delete_group(batch, &id);
         }
     }
 

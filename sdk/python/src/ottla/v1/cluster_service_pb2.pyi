@@ -479,7 +479,7 @@ class AlterAutopilotResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ...) -> None: ...
 
 class StartMovesRequest(_message.Message):
-    __slots__ = ("rebalance", "replication_factor", "validate_only", "request_id")
+    __slots__ = ("rebalance", "replication_factor", "validate_only", "request_id", "consent")
     class Rebalance(_message.Message):
         __slots__ = ("without",)
         WITHOUT_FIELD_NUMBER: _ClassVar[int]
@@ -496,11 +496,13 @@ class StartMovesRequest(_message.Message):
     REPLICATION_FACTOR_FIELD_NUMBER: _ClassVar[int]
     VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    CONSENT_FIELD_NUMBER: _ClassVar[int]
     rebalance: StartMovesRequest.Rebalance
     replication_factor: StartMovesRequest.ReplicationFactor
     validate_only: bool
     request_id: bytes
-    def __init__(self, rebalance: _Optional[_Union[StartMovesRequest.Rebalance, _Mapping]] = ..., replication_factor: _Optional[_Union[StartMovesRequest.ReplicationFactor, _Mapping]] = ..., validate_only: bool = ..., request_id: _Optional[bytes] = ...) -> None: ...
+    consent: bool
+    def __init__(self, rebalance: _Optional[_Union[StartMovesRequest.Rebalance, _Mapping]] = ..., replication_factor: _Optional[_Union[StartMovesRequest.ReplicationFactor, _Mapping]] = ..., validate_only: bool = ..., request_id: _Optional[bytes] = ..., consent: bool = ...) -> None: ...
 
 class StartMovesResponse(_message.Message):
     __slots__ = ("header", "moves", "needs_repeating")
@@ -641,7 +643,7 @@ class ListClientsResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., clients: _Optional[_Iterable[_Union[ConnectedClient, _Mapping]]] = ...) -> None: ...
 
 class ConnectedClient(_message.Message):
-    __slots__ = ("client_id", "user", "host", "protocol", "software", "software_version", "connections", "rejections")
+    __slots__ = ("client_id", "user", "host", "protocol", "software", "software_version", "connections", "rejections", "acks")
     CLIENT_ID_FIELD_NUMBER: _ClassVar[int]
     USER_FIELD_NUMBER: _ClassVar[int]
     HOST_FIELD_NUMBER: _ClassVar[int]
@@ -650,6 +652,7 @@ class ConnectedClient(_message.Message):
     SOFTWARE_VERSION_FIELD_NUMBER: _ClassVar[int]
     CONNECTIONS_FIELD_NUMBER: _ClassVar[int]
     REJECTIONS_FIELD_NUMBER: _ClassVar[int]
+    ACKS_FIELD_NUMBER: _ClassVar[int]
     client_id: str
     user: str
     host: str
@@ -658,7 +661,8 @@ class ConnectedClient(_message.Message):
     software_version: str
     connections: int
     rejections: _containers.RepeatedCompositeFieldContainer[ClientRejection]
-    def __init__(self, client_id: _Optional[str] = ..., user: _Optional[str] = ..., host: _Optional[str] = ..., protocol: _Optional[str] = ..., software: _Optional[str] = ..., software_version: _Optional[str] = ..., connections: _Optional[int] = ..., rejections: _Optional[_Iterable[_Union[ClientRejection, _Mapping]]] = ...) -> None: ...
+    acks: str
+    def __init__(self, client_id: _Optional[str] = ..., user: _Optional[str] = ..., host: _Optional[str] = ..., protocol: _Optional[str] = ..., software: _Optional[str] = ..., software_version: _Optional[str] = ..., connections: _Optional[int] = ..., rejections: _Optional[_Iterable[_Union[ClientRejection, _Mapping]]] = ..., acks: _Optional[str] = ...) -> None: ...
 
 class ClientRejection(_message.Message):
     __slots__ = ("reason", "message", "remedy", "count", "last_at_ms")

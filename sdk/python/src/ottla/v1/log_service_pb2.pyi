@@ -113,7 +113,7 @@ class ProduceStreamResponse(_message.Message):
     def __init__(self, correlation_id: _Optional[int] = ..., response: _Optional[_Union[ProduceResponse, _Mapping]] = ..., error: _Optional[_Union[_error_pb2.Error, _Mapping]] = ...) -> None: ...
 
 class FetchRequest(_message.Message):
-    __slots__ = ("topic", "partition", "offset", "max_bytes", "max_wait_ms", "format", "allow_follower", "topic_id", "isolation", "filter", "max_decoded_bytes")
+    __slots__ = ("topic", "partition", "offset", "max_bytes", "max_wait_ms", "format", "allow_follower", "topic_id", "isolation", "filter", "max_decoded_bytes", "last_leader_epoch")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -125,6 +125,7 @@ class FetchRequest(_message.Message):
     ISOLATION_FIELD_NUMBER: _ClassVar[int]
     FILTER_FIELD_NUMBER: _ClassVar[int]
     MAX_DECODED_BYTES_FIELD_NUMBER: _ClassVar[int]
+    LAST_LEADER_EPOCH_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     offset: int
@@ -136,7 +137,8 @@ class FetchRequest(_message.Message):
     isolation: IsolationLevel
     filter: _types_pb2.RecordFilter
     max_decoded_bytes: int
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., max_bytes: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., format: _Optional[_Union[_types_pb2.PayloadFormat, str]] = ..., allow_follower: bool = ..., topic_id: _Optional[bytes] = ..., isolation: _Optional[_Union[IsolationLevel, str]] = ..., filter: _Optional[_Union[_types_pb2.RecordFilter, _Mapping]] = ..., max_decoded_bytes: _Optional[int] = ...) -> None: ...
+    last_leader_epoch: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., max_bytes: _Optional[int] = ..., max_wait_ms: _Optional[int] = ..., format: _Optional[_Union[_types_pb2.PayloadFormat, str]] = ..., allow_follower: bool = ..., topic_id: _Optional[bytes] = ..., isolation: _Optional[_Union[IsolationLevel, str]] = ..., filter: _Optional[_Union[_types_pb2.RecordFilter, _Mapping]] = ..., max_decoded_bytes: _Optional[int] = ..., last_leader_epoch: _Optional[int] = ...) -> None: ...
 
 class AbortedTransaction(_message.Message):
     __slots__ = ("producer_id", "first_offset", "last_offset")
@@ -185,7 +187,7 @@ class ConsumeRequest(_message.Message):
     def __init__(self, start: _Optional[_Union[ConsumeStart, _Mapping]] = ..., add_credit_records: _Optional[int] = ..., add_credit_bytes: _Optional[int] = ...) -> None: ...
 
 class ConsumeStart(_message.Message):
-    __slots__ = ("topic", "partition", "offset", "format", "allow_follower", "topic_id", "isolation", "filter")
+    __slots__ = ("topic", "partition", "offset", "format", "allow_follower", "topic_id", "isolation", "filter", "last_leader_epoch")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITION_FIELD_NUMBER: _ClassVar[int]
     OFFSET_FIELD_NUMBER: _ClassVar[int]
@@ -194,6 +196,7 @@ class ConsumeStart(_message.Message):
     TOPIC_ID_FIELD_NUMBER: _ClassVar[int]
     ISOLATION_FIELD_NUMBER: _ClassVar[int]
     FILTER_FIELD_NUMBER: _ClassVar[int]
+    LAST_LEADER_EPOCH_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partition: int
     offset: int
@@ -202,7 +205,8 @@ class ConsumeStart(_message.Message):
     topic_id: bytes
     isolation: IsolationLevel
     filter: _types_pb2.RecordFilter
-    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., format: _Optional[_Union[_types_pb2.PayloadFormat, str]] = ..., allow_follower: bool = ..., topic_id: _Optional[bytes] = ..., isolation: _Optional[_Union[IsolationLevel, str]] = ..., filter: _Optional[_Union[_types_pb2.RecordFilter, _Mapping]] = ...) -> None: ...
+    last_leader_epoch: int
+    def __init__(self, topic: _Optional[str] = ..., partition: _Optional[int] = ..., offset: _Optional[int] = ..., format: _Optional[_Union[_types_pb2.PayloadFormat, str]] = ..., allow_follower: bool = ..., topic_id: _Optional[bytes] = ..., isolation: _Optional[_Union[IsolationLevel, str]] = ..., filter: _Optional[_Union[_types_pb2.RecordFilter, _Mapping]] = ..., last_leader_epoch: _Optional[int] = ...) -> None: ...
 
 class ConsumeResponse(_message.Message):
     __slots__ = ("header", "high_watermark", "log_start_offset", "leader_epoch", "next_offset", "records", "record_batches", "throttle_ms", "last_stable_offset", "aborted", "filtered")

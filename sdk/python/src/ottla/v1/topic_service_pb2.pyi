@@ -135,7 +135,7 @@ class DeletedTopic(_message.Message):
     def __init__(self, name: _Optional[str] = ..., topic_id: _Optional[bytes] = ..., partitions: _Optional[int] = ..., deleted_at_ms: _Optional[int] = ..., expires_at_ms: _Optional[int] = ..., lost_partitions: _Optional[_Iterable[int]] = ...) -> None: ...
 
 class AlterTopicConfigRequest(_message.Message):
-    __slots__ = ("name", "set", "unset", "validate_only", "request_id")
+    __slots__ = ("name", "set", "unset", "validate_only", "request_id", "consent")
     class SetEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -148,12 +148,14 @@ class AlterTopicConfigRequest(_message.Message):
     UNSET_FIELD_NUMBER: _ClassVar[int]
     VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    CONSENT_FIELD_NUMBER: _ClassVar[int]
     name: str
     set: _containers.ScalarMap[str, str]
     unset: _containers.RepeatedScalarFieldContainer[str]
     validate_only: bool
     request_id: bytes
-    def __init__(self, name: _Optional[str] = ..., set: _Optional[_Mapping[str, str]] = ..., unset: _Optional[_Iterable[str]] = ..., validate_only: bool = ..., request_id: _Optional[bytes] = ...) -> None: ...
+    consent: bool
+    def __init__(self, name: _Optional[str] = ..., set: _Optional[_Mapping[str, str]] = ..., unset: _Optional[_Iterable[str]] = ..., validate_only: bool = ..., request_id: _Optional[bytes] = ..., consent: bool = ...) -> None: ...
 
 class AlterTopicConfigResponse(_message.Message):
     __slots__ = ("header", "topic")
@@ -164,18 +166,20 @@ class AlterTopicConfigResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., topic: _Optional[_Union[_metadata_service_pb2.TopicMetadata, _Mapping]] = ...) -> None: ...
 
 class CreatePartitionsRequest(_message.Message):
-    __slots__ = ("name", "partitions", "validate_only", "request_id", "assignments")
+    __slots__ = ("name", "partitions", "validate_only", "request_id", "assignments", "consent")
     NAME_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
     ASSIGNMENTS_FIELD_NUMBER: _ClassVar[int]
+    CONSENT_FIELD_NUMBER: _ClassVar[int]
     name: str
     partitions: int
     validate_only: bool
     request_id: bytes
     assignments: _containers.RepeatedCompositeFieldContainer[PartitionReplicas]
-    def __init__(self, name: _Optional[str] = ..., partitions: _Optional[int] = ..., validate_only: bool = ..., request_id: _Optional[bytes] = ..., assignments: _Optional[_Iterable[_Union[PartitionReplicas, _Mapping]]] = ...) -> None: ...
+    consent: bool
+    def __init__(self, name: _Optional[str] = ..., partitions: _Optional[int] = ..., validate_only: bool = ..., request_id: _Optional[bytes] = ..., assignments: _Optional[_Iterable[_Union[PartitionReplicas, _Mapping]]] = ..., consent: bool = ...) -> None: ...
 
 class CreatePartitionsResponse(_message.Message):
     __slots__ = ("header", "topic", "added")
@@ -188,16 +192,18 @@ class CreatePartitionsResponse(_message.Message):
     def __init__(self, header: _Optional[_Union[_types_pb2.ResponseHeader, _Mapping]] = ..., topic: _Optional[_Union[_metadata_service_pb2.TopicMetadata, _Mapping]] = ..., added: _Optional[int] = ...) -> None: ...
 
 class ReassignPartitionsRequest(_message.Message):
-    __slots__ = ("topic", "partitions", "validate_only", "request_id")
+    __slots__ = ("topic", "partitions", "validate_only", "request_id", "consent")
     TOPIC_FIELD_NUMBER: _ClassVar[int]
     PARTITIONS_FIELD_NUMBER: _ClassVar[int]
     VALIDATE_ONLY_FIELD_NUMBER: _ClassVar[int]
     REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    CONSENT_FIELD_NUMBER: _ClassVar[int]
     topic: str
     partitions: _containers.RepeatedCompositeFieldContainer[PartitionReplicas]
     validate_only: bool
     request_id: bytes
-    def __init__(self, topic: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[PartitionReplicas, _Mapping]]] = ..., validate_only: bool = ..., request_id: _Optional[bytes] = ...) -> None: ...
+    consent: bool
+    def __init__(self, topic: _Optional[str] = ..., partitions: _Optional[_Iterable[_Union[PartitionReplicas, _Mapping]]] = ..., validate_only: bool = ..., request_id: _Optional[bytes] = ..., consent: bool = ...) -> None: ...
 
 class PartitionReplicas(_message.Message):
     __slots__ = ("partition", "replicas")
