@@ -4,7 +4,15 @@ import json
 
 import pytest
 
-from .manifests import ARGO_CD, OPEN, SECURE, check_schemas, documents, template, variables
+from .manifests import (
+    ARGO_CD,
+    OPEN,
+    SECURE,
+    check_schemas,
+    documents,
+    template,
+    variables,
+)
 
 pytestmark = pytest.mark.deploy
 

@@ -11,7 +11,15 @@ import yaml  # type: ignore[import-untyped]
 from system.harness.process import run
 
 from .engine import Failed
-from .manifests import CHART, OPEN, SECURE, check_schemas, documents, template, variables
+from .manifests import (
+    CHART,
+    OPEN,
+    SECURE,
+    check_schemas,
+    documents,
+    template,
+    variables,
+)
 
 pytestmark = pytest.mark.deploy
 

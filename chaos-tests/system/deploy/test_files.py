@@ -20,7 +20,16 @@ from system.harness.process import run
 from system.harness.tools import conda
 
 from .engine import DEPLOY, Failed
-from .manifests import ARGO_CD, CHART, OPEN, SECURE, check_schemas, documents, helm, template
+from .manifests import (
+    ARGO_CD,
+    CHART,
+    OPEN,
+    SECURE,
+    check_schemas,
+    documents,
+    helm,
+    template,
+)
 from .prometheus import installed
 
 pytestmark = pytest.mark.deploy

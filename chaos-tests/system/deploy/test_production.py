@@ -155,7 +155,9 @@ def test_certificates_are_renewed_without_a_restart(site):
 
     old = served()
     site.repeat("Issue certificates")
-    new = [site.run(f"openssl x509 < production/nodes/{it.name}/certs/node.pem") for it in site.nodes]
+    new = [
+        site.run(f"openssl x509 < production/nodes/{it.name}/certs/node.pem") for it in site.nodes
+    ]
     assert not set(old) & set(new)
     wait_until("the new certificates", served, new, interval=1)
 

@@ -97,9 +97,12 @@ def test_copy_keeps_ids_and_can_be_repeated(clusters: tuple[DevCluster, DevClust
 
 def test_copy_changes_nothing_if_ids_conflict(clusters: tuple[DevCluster, DevCluster]) -> None:
     source, target = map(Rest, clusters)
-    assert source.register("theirs", '"int"') == target.register("ours", '"string"')
+    shared_id = source.register("theirs", '"int"')
+    target("PUT", "/mode", mode="IMPORT")
+    target.register("ours", '"string"', id=shared_id, version=1)
+    target("PUT", "/mode", mode="READWRITE")
     source.register("harmless", '"long"')
     before = contents(target)
     done = clusters[1].cli.run("schema", "copy", "--from", source.url, status=None)
-    assert done.returncode and b"id 1" in done.stderr, done
+    assert done.returncode and f"id {shared_id}".encode() in done.stderr, done
     assert contents(target) == before

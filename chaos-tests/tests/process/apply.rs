@@ -83,7 +83,7 @@ async fn nothing_changes_without_validation_and_consent() -> anyhow::Result<()> 
     run("topic restore t", "", 0, "restored");
 
     let schema = |name| format!("[schemas.s]\ntype = 'avro'\ntext = '\"{name}\"'\n");
-    run("apply -", &(schema("int") + "[queues.t]"), 0, "made 2 changes");
+    run("apply - --allow t", &(schema("int") + "[queues.t]"), 0, "made 2 changes");
     run(
         "apply -",
         &(schema("long") + "metadata = { properties.a = 'b', sensitive = ['a'] }"),

@@ -418,7 +418,7 @@ async fn a_returning_replica_does_not_revive_a_deleted_key() -> anyhow::Result<(
         .await?;
     }
     cluster.node(away).start()?;
-    client.admin().reassign(TOPIC, [(0, vec![away])].into(), false).await?;
+    client.admin().with_consent().reassign(TOPIC, [(0, vec![away])].into(), false).await?;
     wait_until("the replica leads", async || {
         ensure!(cluster.leader(TOPIC, 0).await? == away);
         Ok(())

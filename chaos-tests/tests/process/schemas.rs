@@ -111,20 +111,20 @@ async fn a_backup_carries_the_registry_and_a_restore_reuses_no_id() -> anyhow::R
     cluster.create_topic("t", 1, &[]).await?;
     client.producer().send_and_wait("t", ProducerRecord::value("from before validation")).await?;
     cluster.ottla(&["backup", "create", &early])?;
-    assert_eq!(register(&client, "t", "a").await?, 1);
+    let first = register(&client, "t", "a").await?;
     cluster.ottla(&["topic", "alter", "t", "--config=schema.value.validation=json"])?;
     cluster.ottla(&["backup", "create", &late, "--topic=t"])?;
     cluster.ottla(&["backup", "restore", &late, "--as=copy"])?;
     cluster.ottla(&["topic", "delete", "t", "--now"])?;
     cluster.ottla(&["backup", "restore", &late])?;
-    assert_eq!(register(&client, "lost", "b").await?, 2);
+    assert_eq!(register(&client, "lost", "b").await?, first + 1);
 
     for (backup, has_registry) in [(&early, false), (&late, true)] {
         let (_dir, cluster, client) = start(1).await?;
         cluster.ottla(&["backup", "restore", backup, "--topic=t"])?;
         assert_eq!(client.offset_of("t", 0, StartPosition::End).await?, 1);
-        assert_eq!(register(&client, "t", "a").await? == 1, has_registry);
-        assert!(register(&client, "new", "c").await? > 1_000_000);
+        assert_eq!(register(&client, "t", "a").await? == first, has_registry);
+        assert!(register(&client, "new", "c").await?.abs_diff(first) > 1);
         cluster.ottla(&["topic", "delete", "t", "--now"])?;
         let error = cluster.ottla(&["backup", "restore", &late]).unwrap_err();
         assert!(format!("{error:#}").contains("another schema registry"), "{error:#}");
@@ -136,7 +136,10 @@ async fn a_backup_carries_the_registry_and_a_restore_reuses_no_id() -> anyhow::R
 async fn an_id_of_another_topic_is_decoded_only_in_its_copies() -> anyhow::Result<()> {
     let (_dir, cluster, client) = start(1).await?;
     let body = json!({ "schema": "\"int\"" }).to_string();
-    client.admin().call_registry("POST", "/subjects/order-value/versions", &body).await?;
+    let response =
+        client.admin().call_registry("POST", "/subjects/order-value/versions", &body).await?;
+    let id: u32 = serde_json::from_value(response.body.parse::<Value>()?["id"].take())?;
+    let value = [&[0][..], &id.to_be_bytes(), &[0x0e]].concat();
     for (topic, origin, is_decoded) in [
         ("order", None, true),
         ("east.order-dead", None, true),
@@ -145,7 +148,7 @@ async fn an_id_of_another_topic_is_decoded_only_in_its_copies() -> anyhow::Resul
     ] {
         cluster.create_topic(topic, 1, &[]).await?;
         let record =
-            origin.into_iter().fold(ProducerRecord::value("\0\0\0\0\x01\x0e"), |record, origin| {
+            origin.into_iter().fold(ProducerRecord::value(value.clone()), |record, origin| {
                 record.with_header(ottla_proto::headers::failure::TOPIC, origin)
             });
         client.producer().send_and_wait(topic, record).await?;

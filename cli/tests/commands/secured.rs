@@ -138,6 +138,8 @@ const COMMANDS: &[(&str, &str)] = &[
     ("certs ca --dir other", "ca.pem"),
     ("certs node one --dir other --host one.example.net", "one.pem"),
     ("certs client alice --dir other", "alice.pem"),
+    ("certs kubernetes ottla --host one.example.net", "!must run in a pod"),
+    ("cluster init shop one.example.net", "profile use shop"),
     ("profile set other --bootstrap $BOOTSTRAP", "other"),
     ("profile list", "dev"),
     ("profile use other", "other"),
@@ -242,7 +244,7 @@ async fn every_command_works_on_a_secured_cluster() -> anyhow::Result<()> {
         let line = line.replace("$KAFKA", field("kafka")).replace("$REST", field("rest"));
         let mut command = ottla();
         command.args(line.replace("$SEGMENT", &segment).split(' ')).current_dir(dir.path());
-        command.env("OTTLA_PROFILES", field("profiles"));
+        command.env("OTTLA_PROFILES", field("profiles")).env_remove("KUBERNETES_SERVICE_PORT");
         if line.starts_with("bench") {
             // It ignores profiles.
             command.env("OTTLA_TLS_CA", &ca).env("OTTLA_USER", "admin");

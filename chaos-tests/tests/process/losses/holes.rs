@@ -152,7 +152,10 @@ async fn groups_and_queues_get_every_record_that_is_written_after_a_loss() -> an
 async fn a_consumer_without_a_group_returns_to_the_first_lost_offset() -> anyhow::Result<()> {
     let mut cluster = cluster_with_records(1).await?;
     let client = client(&cluster).await?;
-    let consumer = ottla_client::Consumer::builder(&client).subscribe([TOPIC]).build().await?;
+    let consumer = ottla_client::Consumer::builder(&client)
+        .assign([ottla_client::TopicPartition::new(TOPIC, 0)])
+        .build()
+        .await?;
     let expect = async |numbers: Range<u64>| {
         for value in values(numbers) {
             let record =

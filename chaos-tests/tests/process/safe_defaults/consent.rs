@@ -17,7 +17,7 @@ fn run(cluster: &Cluster, line: &str, input: &str) -> anyhow::Result<Output> {
 }
 
 async fn finish_next(client: &Client, queue: &str) -> anyhow::Result<String> {
-    let mut jobs = client.work_queue(queue).open();
+    let mut jobs = client.work_queue(JOBS).group(queue).open();
     let job = next(&mut jobs).await?;
     let value = job.value_str().to_string();
     job.accept().await?;

@@ -248,7 +248,7 @@ fn bad_requests_store_nothing() {
     ] {
         assert_eq!(registry.call(request, body), code, "{request}");
     }
-    assert_eq!(registry.log, []);
+    assert_eq!(registry.log, Registry::default().log);
 }
 
 #[test]

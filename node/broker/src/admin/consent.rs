@@ -142,9 +142,14 @@ impl Operation for v1::ReassignPartitionsRequest {
         let target = |index| {
             self.partitions.iter().find(|it| it.partition == index).map(|it| it.replicas.len())
         };
-        if !self.consent {
-            Box::pin(check(call, &self.topic, |image, it| fewer_replicas(image, it, target)))
-                .await?;
+        if !self.consent
+            && let Err(error) =
+                Box::pin(check(call, &self.topic, |image, it| fewer_replicas(image, it, target)))
+                    .await
+        {
+            // Consent would not help with an invalid assignment.
+            let dry_run = Self { validate_only: true, ..self };
+            return call.broker.metadata.administer(dry_run, call.deadline).await.and(Err(error));
         }
         call.broker.metadata.administer(self, call.deadline).await
     }

@@ -26,7 +26,11 @@ type Result<T> = std::result::Result<T, ApiError>;
 
 impl ShareShard {
     pub(crate) fn join(&mut self, _: &mut WriteBatch, id: &GroupId, join: Join) -> Result<u32> {
-        self.check_not_deleted(id)?;
+        // A worker waits for a restore, which may bring the group back.
+        let image = self.image();
+        if !join.member.partitions.iter().any(|it| image.restore_of(it.topic).is_some()) {
+            self.check_not_deleted(id)?;
+        }
         let Entry { group, users, idle_since, .. } = self.groups.entry(id.clone()).or_default();
         *idle_since = None;
         if users.len() >= MAX_USERS && !users.contains_key(&join.member.user) {
