@@ -254,7 +254,7 @@ pub struct NodeConfig {
     pub max_requests_per_connection: u32,
     /// How often `retention.ms` and `retention.bytes` are applied.
     pub log_retention_check_ms: u64,
-    /// How long deleted bytes may stay in a journal or a segment before it is rewritten.
+    /// How long deleted bytes may stay in a journal, a segment or an object before it is rewritten.
     pub erasure_interval_ms: u64,
     /// How long data that was set aside is kept.
     pub deletion_grace_ms: u64,

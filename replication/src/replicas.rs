@@ -214,6 +214,12 @@ impl Replicas {
         stalled.into_iter().map(|id| self.context.name(id)).collect()
     }
 
+    /// How long deleted bytes may stay before their file or object is replaced.
+    #[must_use]
+    pub fn erasure_interval(&self) -> std::time::Duration {
+        self.context.limits().erasure_interval
+    }
+
     /// The partitions that keep deleted data beyond its deadline, each with the cause.
     #[must_use]
     pub fn overdue_erasures(&self) -> Vec<String> {

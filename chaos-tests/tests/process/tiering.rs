@@ -25,7 +25,7 @@ const TOPIC: &str = "events";
 pub(crate) const TIERED: [(&str, &str); 3] =
     [("remote.storage.enable", "true"), ("local.retention.ms", "1"), ("segment.bytes", "4096")];
 
-fn options(dir: &Path) -> String {
+pub(crate) fn options(dir: &Path) -> String {
     format!(
         "{KAFKA_LISTEN}remote_storage_url = \"file://{}/bucket\"\nremote_object_bytes = 8192\n\
          remote_upload_interval_ms = 200\nremote_delete_delay_ms = 1000\n\

@@ -1,5 +1,6 @@
 //! The upload state of a partition that this node leads.
 
+use crate::core::erasure;
 use ottla_proto::Offset;
 use ottla_replication::ReplicaStatus;
 use std::time::Duration;
@@ -27,6 +28,7 @@ pub(crate) struct Progress {
     pub(crate) backoff: Duration,
     pub(crate) retry_at: Option<Instant>,
     pub(crate) measured: Option<Measured>,
+    pub(crate) erasure: erasure::Timers,
 }
 
 impl Progress {

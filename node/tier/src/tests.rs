@@ -1,7 +1,7 @@
 //! Reads, verification and the removal of objects, on a store in memory.
 
 use crate::core::cipher::Cipher;
-use crate::core::manifest::Manifest;
+use crate::core::manifest::{Entry, Manifest};
 use crate::core::names::{self, Kind};
 use crate::core::object::ObjectBuilder;
 use crate::core::tests::partition;
@@ -64,7 +64,8 @@ async fn filled() -> (Arc<MemoryStore>, RemoteLog) {
         bucket.put(&object_name(number), parts).await.unwrap();
         manifest.tail.push(entry);
         let id = ObjectId { nonce: 1, ..id };
-        if let Some(entries) = manifest.take_page(id, cipher) {
+        if let Some(entries) = manifest.take_full_tail() {
+            manifest.pages.extend(Entry::of_page(id, cipher, &entries));
             let name = names::object(partition(), id, Kind::Page);
             let sealed = cipher.seal((&name, 0), crate::core::encode(&entries).into());
             bucket.put(&name, sealed.into()).await.unwrap();

@@ -262,7 +262,7 @@ async fn a_recreated_queue_does_not_wait_for_the_long_poll_of_its_predecessor() 
     ok(&node, "PUT", "topics/jobs", &json!({}))?;
     ok(&node, "POST", "topics/jobs/records", &json!({ "records": [{}] }))?;
     for _ in 0..2 {
-        ok(&node, "PUT", "queues/jobs", &json!({ "begins_at_end": false }))?;
+        ok(&node, "PUT", "queues/jobs", &json!({ "options": { "begins_at_end": false } }))?;
         assert_eq!(
             ok(&node, "POST", "queues/jobs/take", &json!({ "wait_ms": 7_000 }))?["jobs"][0]["offset"],
             0

@@ -20,6 +20,12 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
+    /// The entry of a page, unless that is empty.
+    pub(crate) fn of_page(id: ObjectId, cipher: Cipher, entries: &[Self]) -> Option<Self> {
+        let span = merged(entries.iter().map(|entry| entry.span))?;
+        Some(Self { id, span, objects: entries.len() as u64, index_position: 0, cipher })
+    }
+
     /// The part below the end of the log, which a restore or a failback may have lowered.
     pub(crate) fn below(&self, end: Offset) -> Option<Self> {
         let span = ObjectSpan { until: self.span.until.min(end), ..self.span };
@@ -56,15 +62,9 @@ impl Manifest {
         }
     }
 
-    /// Turns a full tail into a page, and returns the entries to store in it.
-    pub(crate) fn take_page(&mut self, id: ObjectId, cipher: Cipher) -> Option<Vec<Entry>> {
-        if self.tail.len() < PAGE_ENTRIES {
-            return None;
-        }
-        let span = merged(self.tail.iter().map(|entry| entry.span))?;
-        let objects = self.tail.len() as u64;
-        self.pages.push(Entry { id, span, objects, index_position: 0, cipher });
-        Some(std::mem::take(&mut self.tail))
+    /// Removes the entries of a full tail, which belong in a new page.
+    pub(crate) fn take_full_tail(&mut self) -> Option<Vec<Entry>> {
+        (self.tail.len() >= PAGE_ENTRIES).then(|| std::mem::take(&mut self.tail))
     }
 
     /// Summarizes a trimmed manifest. `first_page` has the entries of its first page, if there is

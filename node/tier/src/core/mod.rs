@@ -1,6 +1,7 @@
 //! The formats of the bucket, and the decisions about it. Pure.
 
 pub(crate) mod cipher;
+pub(crate) mod erasure;
 pub(crate) mod flow;
 pub(crate) mod history;
 pub(crate) mod manifest;

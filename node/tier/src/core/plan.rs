@@ -1,5 +1,6 @@
 //! What a leader does next for a tiered partition.
 
+use super::erasure;
 use ottla_commitlog::{Held, Retention};
 use ottla_metadata::records::{CopyState, ManifestSummary, ObjectSpan, RemoteLog, Tiering};
 use ottla_proto::Offset;
@@ -26,6 +27,8 @@ pub(crate) enum Step {
     PrepareRecopy,
     /// Replaces the copy of a compacted log.
     Recopy,
+    /// Replaces the oldest object, which also has deleted records.
+    Trim,
 }
 
 pub(crate) struct Situation<'a> {
@@ -49,6 +52,7 @@ pub(crate) struct Situation<'a> {
     pub(crate) flush_until: Offset,
     /// Whether steps have been failing for some seconds.
     pub(crate) is_stalled: bool,
+    pub(crate) erasure: erasure::Due,
     pub(crate) max_compaction_lag_ms: u64,
     /// Whether the feature level allows a [`CopyState`].
     pub(crate) has_copy_states: bool,
@@ -93,7 +97,12 @@ impl Situation<'_> {
             |it: ManifestSummary| it.oldest.until <= remote.start || it.key_id != self.key_id;
         // An upload writes a new manifest too.
         let upload = if is_copy { self.copy_step() } else { self.is_due().then_some(Step::Upload) };
-        upload.or(remote.manifest.is_some_and(is_stale).then_some(Step::Rewrite))
+        // A leader that always has something to upload must trim too, unless the store is failing.
+        let is_first = !self.is_stalled && remote.copy == CopyState::Current;
+        let trim =
+            (self.erasure.trim && erasure::has_deleted_records(remote)).then_some(Step::Trim);
+        let rewrite = remote.manifest.is_some_and(is_stale).then_some(Step::Rewrite);
+        trim.filter(|_| is_first).or(upload).or(trim).or(rewrite)
     }
 
     fn waited_ms(&self) -> u64 {
@@ -113,8 +122,11 @@ impl Situation<'_> {
         let is_blocked = self.upload_from() < self.stable_end
             && (!self.uploads || (self.is_stalled && needs_compaction));
         let is_bloated = self.remote_bytes() > COPY_GROWTH * self.local_bytes + self.object_bytes;
+        let has_old_values = self.erasure.recopy && self.remote.manifest.is_some();
+        let can_replace = self.uploads && self.has_copy_states;
         match self.remote.copy {
             CopyState::Current if is_blocked && self.has_copy_states => Some(Step::Abandon),
+            CopyState::Current if has_old_values && can_replace => Some(Step::PrepareRecopy),
             CopyState::Current if !self.is_due() => None,
             CopyState::Current if !is_bloated => Some(Step::Upload),
             CopyState::Current if !self.has_copy_states => Some(Step::Recopy),

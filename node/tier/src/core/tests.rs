@@ -1,4 +1,5 @@
 use super::cipher::{Cipher, Keyring, Unreadable};
+use super::erasure::Due;
 use super::manifest::{Entry, Manifest, PAGE_ENTRIES};
 use super::names::{self, Kind};
 use super::plan::{Situation, Step};
@@ -109,7 +110,10 @@ fn a_manifest_of_100_000_objects_is_small_and_counts_only_live_ones() {
             index_position: 0,
             cipher,
         });
-        pages.extend(manifest.take_page(id, cipher));
+        if let Some(entries) = manifest.take_full_tail() {
+            manifest.pages.extend(Entry::of_page(id, cipher, &entries));
+            pages.push(entries);
+        }
     }
     assert!(super::encode(&manifest).len() < 160_000);
     let deleted = PAGE_ENTRIES as u64 + 4;
@@ -154,6 +158,7 @@ fn idle(remote: &RemoteLog) -> Situation<'_> {
         due_bytes: 100,
         flush_until: 0,
         is_stalled: false,
+        erasure: Due::default(),
         max_compaction_lag_ms: u64::MAX,
         has_copy_states: true,
         interval_ms: 60,
@@ -261,4 +266,19 @@ fn compaction_passes_a_copy_only_if_that_is_replaced_afterwards() {
     assert_eq!(steps(true, false), [Step::Upload, Step::PrepareRecopy, Step::Recopy].map(Some));
     assert_eq!(steps(true, true), [Step::Abandon, Step::PrepareRecopy, Step::Abandon].map(Some));
     assert_eq!(steps(false, false), [Some(Step::Abandon), None, Some(Step::Abandon)]);
+}
+
+#[test]
+fn objects_with_deleted_bytes_are_replaced_when_that_is_due() {
+    let (whole, cut) = (remote(), remote().starting_at(5));
+    let erasure = Due { trim: true, recopy: true };
+    assert_eq!(idle(&cut).next_step(), None);
+    assert_eq!(Situation { erasure, ..idle(&whole) }.next_step(), None);
+    let busy = |is_stalled| Situation { erasure, is_stalled, pending_bytes: 100, ..idle(&cut) };
+    assert_eq!([false, true].map(|it| busy(it).next_step()), [Step::Trim, Step::Upload].map(Some));
+
+    let copy =
+        || Situation { tiering: Tiering::Copy, local_start: 0, local_bytes: 900, ..idle(&whole) };
+    assert_eq!(copy().next_step(), None);
+    assert_eq!(Situation { erasure, ..copy() }.next_step(), Some(Step::PrepareRecopy));
 }

@@ -4,6 +4,7 @@
 mod download;
 mod partition;
 mod reconcile;
+mod trim;
 mod write;
 
 use crate::progress::{MAX_BACKOFF, Measured, Progress, upload_target};
@@ -80,6 +81,12 @@ impl Progress {
             (upload_target(&partition.status), partition.situation().upload_from());
         let is_pending = partition.topic.uploads() && uploaded < end;
         self.measured = measured;
+        self.erasure.observe_remote(&partition.remote, Instant::now());
+        if let Some(removed_bytes) = partition.removed_bytes() {
+            let is_compacted = partition.topic.tiering() == Tiering::Copy
+                && partition.log.clean_to() > partition.status.local_start;
+            self.erasure.observe_log(removed_bytes, is_compacted, Instant::now());
+        }
         self.pending_bytes = if is_pending { partition.pending_bytes } else { 0 };
         if !is_pending || self.pending_since.is_none() || uploaded >= self.pending_until {
             (self.pending_since, self.pending_until) = (is_pending.then(Instant::now), end);

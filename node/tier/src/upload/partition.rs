@@ -1,6 +1,7 @@
 //! A snapshot of a tiered partition that this node leads, and the steps that start from it.
 
-use crate::bucket::unavailable;
+use crate::bucket::{is_unreadable, unavailable};
+use crate::core::erasure;
 use crate::core::manifest::entries_from;
 use crate::core::plan::{Situation, Step};
 use crate::progress::Measured;
@@ -28,6 +29,7 @@ pub(super) struct Partition {
     held: Option<Held>,
     flush_until: Offset,
     is_stalled: bool,
+    erasure: erasure::Due,
 }
 
 impl Partition {
@@ -36,8 +38,7 @@ impl Partition {
         let image = tier.metadata.image();
         let topic = image.topics.get(&id.topic).filter(|topic| topic.tiering() != Tiering::Off)?;
         let (status, log) = tier.replicas.led_log(id)?;
-        let progress = tier.progress.lock().get(&id).map(|it| (it.flush_until, it.is_stalled()));
-        let (flush_until, is_stalled) = progress.unwrap_or_default();
+        let progress = tier.progress.lock().get(&id).cloned().unwrap_or_default();
         (image.partitions.get(&id)?.leader_epoch == status.leader_epoch).then(|| Self {
             tier: Arc::clone(tier),
             id,
@@ -47,8 +48,9 @@ impl Partition {
             stable_end: log.last_stable_offset(status.high_watermark),
             log,
             pending_bytes: 0,
-            flush_until,
-            is_stalled,
+            flush_until: progress.flush_until,
+            is_stalled: progress.is_stalled(),
+            erasure: progress.erasure.due(tier.replicas.erasure_interval(), Instant::now()),
             held: tier.replicas.held(id),
         })
     }
@@ -65,6 +67,18 @@ impl Partition {
         });
         self.pending_bytes = measured.map_or(0, |it| size.saturating_sub(it.uploaded_bytes));
         measured
+    }
+
+    /// A number that changes whenever bytes leave the local log. `None` if an append interferes.
+    pub(super) fn removed_bytes(&self) -> Option<u64> {
+        let (appended, size) = (self.log.appended_bytes(), self.log.size_bytes());
+        (self.log.appended_bytes() == appended).then(|| appended.wrapping_sub(size))
+    }
+
+    fn update_timers(&self, update: impl FnOnce(&mut erasure::Timers)) {
+        if let Some(progress) = self.tier.progress.lock().get_mut(&self.id) {
+            update(&mut progress.erasure);
+        }
     }
 
     pub(super) fn situation(&self) -> Situation<'_> {
@@ -88,6 +102,7 @@ impl Partition {
             due_bytes: self.tier.bucket.object_bytes(),
             flush_until: self.flush_until,
             is_stalled: self.is_stalled,
+            erasure: self.erasure,
             max_compaction_lag_ms: self.topic.config.max_compaction_lag_ms,
             has_copy_states: self.tier.metadata.image().feature_level
                 >= FeatureLevel::DISASTER_RECOVERY,
@@ -120,7 +135,19 @@ impl Partition {
                 // Ends the series of failures, which would abandon the copy again.
                 return Ok(false);
             }
-            Step::Recopy => self.recopy(memory).await?,
+            Step::Recopy => {
+                // If this attempt fails, the copy's state causes another.
+                self.update_timers(|timers| timers.compacted = None);
+                self.recopy(memory).await?;
+            }
+            Step::Trim => {
+                let result = self.trim(memory).await;
+                // Retrying a damaged object at once would delay uploads.
+                if result.as_ref().err().is_none_or(is_unreadable) {
+                    self.update_timers(|timers| timers.deleted = None);
+                }
+                result?;
+            }
         }
         Ok(true)
     }

@@ -4,6 +4,7 @@ use super::partition::Partition;
 use crate::Result;
 use crate::bucket::unavailable;
 use crate::core::encode;
+use crate::core::erasure::without_deleted;
 use crate::core::manifest::{Entry, Manifest};
 use crate::core::names::{self, Kind};
 use crate::core::object::{BLOCK_BYTES, ObjectBuilder, read_block};
@@ -70,7 +71,7 @@ impl Partition {
         ObjectId { version: self.remote.version + 1, nonce: rand::random() }
     }
 
-    async fn manifest(&self) -> Result<Manifest> {
+    pub(super) async fn manifest(&self) -> Result<Manifest> {
         let Some(summary) = self.remote.manifest else { return Ok(Manifest::default()) };
         let mut manifest = Manifest::clone(&*self.tier.bucket.manifest(self.id, summary).await?);
         let end = self.remote.end;
@@ -92,12 +93,10 @@ impl Partition {
         bytes: u64,
         memory: &Semaphore,
     ) -> Result<Option<Offset>> {
-        let (bucket, id) = (&self.tier.bucket, self.new_id());
+        let bucket = &self.tier.bucket;
         let limit = bucket.object_bytes();
         let _memory = memory.acquire_many(bytes.min(limit) as u32).await;
-        let name = names::object(self.id, id, Kind::Records);
-        let builder =
-            ObjectBuilder::new(id, name.clone(), bucket.keys().cipher(rand::random()), from);
+        let (name, builder) = self.new_object(from);
         let (log, end) = (Arc::clone(&self.log), self.stable_end);
         let pacer = self
             .tier
@@ -111,16 +110,36 @@ impl Partition {
         let Some((entry, parts)) = built else { return Ok(None) };
         bucket.put(&name, parts).await?;
         manifest.tail.push(entry);
-        let (id, cipher) = (self.new_id(), bucket.keys().cipher(rand::random()));
-        if let Some(entries) = manifest.take_page(id, cipher) {
-            let name = names::object(self.id, id, Kind::Page);
-            bucket.put(&name, cipher.seal((&name, 0), encode(&entries).into()).into()).await?;
+        if let Some(entries) = manifest.take_full_tail() {
+            manifest.pages.push(self.put_page(&entries).await?);
         }
         Ok(Some(entry.span.until))
     }
 
+    /// The name and the builder of an object of records.
+    pub(super) fn new_object(&self, from: Offset) -> (String, ObjectBuilder) {
+        let (id, cipher) = (self.new_id(), self.tier.bucket.keys().cipher(rand::random()));
+        let name = names::object(self.id, id, Kind::Records);
+        (name.clone(), ObjectBuilder::new(id, name, cipher, from))
+    }
+
+    pub(super) async fn put_page(&self, entries: &[Entry]) -> Result<Entry> {
+        let (bucket, id) = (&self.tier.bucket, self.new_id());
+        let (name, cipher) =
+            (names::object(self.id, id, Kind::Page), bucket.keys().cipher(rand::random()));
+        let page = Entry::of_page(id, cipher, entries);
+        let page = page.ok_or_else(|| unavailable("a page of the manifest is empty"))?;
+        bucket.put(&name, cipher.seal((&name, 0), encode(&entries).into()).into()).await?;
+        Ok(page)
+    }
+
     /// Stores the manifest, and commits `log` with its summary.
-    async fn publish(&self, claim: BucketClaim, manifest: Manifest, log: RemoteLog) -> Result<()> {
+    pub(super) async fn publish(
+        &self,
+        claim: BucketClaim,
+        manifest: Manifest,
+        log: RemoteLog,
+    ) -> Result<()> {
         let (bucket, id) = (&self.tier.bucket, self.new_id());
         let first_page = match manifest.pages.first() {
             Some(page) => bucket.page(self.id, *page).await?,
@@ -155,6 +174,7 @@ fn build(
         if batches.is_empty() {
             break;
         }
+        let batches = without_deleted(batches, from);
         match log.config().key_index {
             Some(_) => builder.push_indexed(&batches),
             None => builder.push(batches),
