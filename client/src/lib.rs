@@ -129,6 +129,7 @@ pub use offsets::Extent;
 pub use options::ClientOptions;
 pub use ottla_commitlog::format::{Compression, Record, RecordHeader};
 pub use ottla_proto::conflict::Conflict;
+pub use ottla_proto::queue_export::QueueExport;
 pub use ottla_proto::{ApiError, Leader, LeaderEpoch, NodeId, Offset, TopicId, v1};
 pub use ottla_tls::{ClientAuth, OwnFiles, TlsFiles, TlsOptions};
 #[cfg(feature = "otlp")]

@@ -10,15 +10,14 @@ use ottla_commitlog::format::{
 use ottla_metadata::records::RemoteLog;
 use ottla_proto::Offset;
 use std::time::Duration;
-use tokio::time::Instant;
 
-/// Since when a partition's objects have held deleted bytes.
+/// Since when a partition's objects have held deleted bytes. Times count from the node's start.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Timers {
     /// Records below the log start, in the oldest object.
-    pub(crate) deleted: Option<Instant>,
+    pub(crate) deleted: Option<Duration>,
     /// Values that compaction has removed from the local log.
-    pub(crate) compacted: Option<Instant>,
+    pub(crate) compacted: Option<Duration>,
     removed_bytes: Option<u64>,
 }
 
@@ -35,20 +34,21 @@ pub(crate) fn has_deleted_records(remote: &RemoteLog) -> bool {
 }
 
 impl Timers {
-    pub(crate) fn observe_remote(&mut self, remote: &RemoteLog, now: Instant) {
+    pub(crate) fn observe_remote(&mut self, remote: &RemoteLog, now: Duration) {
         self.deleted = has_deleted_records(remote).then(|| self.deleted.unwrap_or(now));
     }
 
     /// `removed_bytes` changes whenever the log is rewritten. A new leader does not know when its copy
     /// was made, and assumes that any compaction came later.
-    pub(crate) fn observe_log(&mut self, removed_bytes: u64, is_compacted: bool, now: Instant) {
+    pub(crate) fn observe_log(&mut self, removed_bytes: u64, is_compacted: bool, now: Duration) {
         if self.removed_bytes.replace(removed_bytes) != Some(removed_bytes) && is_compacted {
             self.compacted.get_or_insert(now);
         }
     }
 
-    pub(crate) fn due(&self, interval: Duration, now: Instant) -> Due {
-        let has_passed = |since: Option<Instant>| since.is_some_and(|it| now - it >= interval);
+    pub(crate) fn due(&self, interval: Duration, now: Duration) -> Due {
+        let has_passed =
+            |since: Option<Duration>| since.is_some_and(|it| now.saturating_sub(it) >= interval);
         Due { trim: has_passed(self.deleted), recopy: has_passed(self.compacted) }
     }
 }
@@ -90,9 +90,9 @@ mod tests {
 
     #[test]
     fn a_copy_is_replaced_an_interval_after_the_first_compaction_that_it_lacks() {
-        let (mut timers, start) = (Timers::default(), Instant::now());
+        let mut timers = Timers::default();
         let mut is_due = |second, removed_bytes, is_compacted| {
-            let now = start + Duration::from_secs(second);
+            let now = Duration::from_secs(second);
             timers.observe_log(removed_bytes, is_compacted, now);
             let is_due = timers.due(Duration::from_secs(10), now).recopy;
             timers.compacted.take_if(|_| is_due);

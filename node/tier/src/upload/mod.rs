@@ -81,11 +81,12 @@ impl Progress {
             (upload_target(&partition.status), partition.situation().upload_from());
         let is_pending = partition.topic.uploads() && uploaded < end;
         self.measured = measured;
-        self.erasure.observe_remote(&partition.remote, Instant::now());
+        let now = partition.tier.bucket.opened.elapsed();
+        self.erasure.observe_remote(&partition.remote, now);
         if let Some(removed_bytes) = partition.removed_bytes() {
             let is_compacted = partition.topic.tiering() == Tiering::Copy
                 && partition.log.clean_to() > partition.status.local_start;
-            self.erasure.observe_log(removed_bytes, is_compacted, Instant::now());
+            self.erasure.observe_log(removed_bytes, is_compacted, now);
         }
         self.pending_bytes = if is_pending { partition.pending_bytes } else { 0 };
         if !is_pending || self.pending_since.is_none() || uploaded >= self.pending_until {

@@ -50,7 +50,9 @@ impl Partition {
             pending_bytes: 0,
             flush_until: progress.flush_until,
             is_stalled: progress.is_stalled(),
-            erasure: progress.erasure.due(tier.replicas.erasure_interval(), Instant::now()),
+            erasure: progress
+                .erasure
+                .due(tier.replicas.erasure_interval(), tier.bucket.opened.elapsed()),
             held: tier.replicas.held(id),
         })
     }
