@@ -252,7 +252,7 @@ fn bind(change: &mut Change, topic: &str, old: Option<&[RecordFilter]>, new: &[R
         change.steps.push((Phase::Queues, Step::Subscribe(topic.to_owned())));
     } else if removed.len() + added.len() > 0 {
         change.impacts.extend((!removed.is_empty() && !is_unfiltered(new)).then(|| {
-            format!("new records of {topic} that only the old bindings match are skipped for good")
+            format!("new records of {topic} that only the old bindings match are never delivered")
         }));
         removed.into_iter().for_each(|it| change.field("binding", Some(it), None));
         added.into_iter().for_each(|it| change.field("binding", None, Some(it)));
